@@ -17,7 +17,7 @@ pub struct Mutant {
 }
 
 /// All seeded bugs.
-pub static MUTANTS: [Mutant; 31] = [
+pub static MUTANTS: [Mutant; 32] = [
     // A leader acknowledges a write as soon as it is in its own log.
     mutant("ack-before-quorum", "durability"),
     // The log reports entries as durable before they are synced.
@@ -30,6 +30,8 @@ pub static MUTANTS: [Mutant; 31] = [
     mutant("read-joins-late", "linearizability"),
     // A node that lost acknowledged log entries continues as if nothing were missing.
     mutant("watermark-ignored", "quarantine"),
+    // A node installs a snapshot without reading its rows.
+    mutant("snapshot-unverified", "processes"),
     // The rows written by `apply` depend on the iteration order of a hash table.
     mutant("apply-by-hash-order", "digests"),
     // A transaction that is proposed twice is applied twice.

@@ -222,6 +222,16 @@ impl Cluster {
         }
     }
 
+    /// Runs a checker, which would take an injected read error for missing data.
+    pub(crate) fn without_read_errors(&self, check: impl FnOnce()) {
+        let suspend = |node: &Node| Some((node.disk.fail_read(None)?, node.disk.clone()));
+        let suspended: Vec<_> = self.nodes.lock().values().filter_map(suspend).collect();
+        check();
+        for (nth, disk) in suspended {
+            disk.fail_read(Some(nth));
+        }
+    }
+
     /// Ends the run. The processes and the network reference each other, and would otherwise stay in memory.
     pub(crate) fn kill_all(&self) {
         (1..self.next_id()).for_each(|id| self.kill(id));

@@ -43,7 +43,7 @@ pub(crate) struct Node {
     pub(crate) clock: Arc<NodeClock>,
     /// Additional delay of its syncs.
     pub(crate) sync_delay: Arc<SyncDelay>,
-    /// Whether its disk ever acknowledged a sync without doing it, was rolled back, or was replaced.
+    /// Whether its disk ever acknowledged a sync without doing it, or was damaged, rolled back or replaced.
     pub(crate) disk_unreliable: AtomicBool,
     /// Whether its disk was replaced while it was a member. It must not rejoin under its old number.
     pub(crate) disk_replaced: bool,

@@ -352,7 +352,7 @@ fn exercised(
 async fn check_invariants(cluster: Cluster, invariants: Arc<Mutex<InvariantChecker>>) {
     loop {
         cluster.trace.next_event().await;
-        invariants.lock().check(&cluster);
+        cluster.without_read_errors(|| invariants.lock().check(&cluster));
     }
 }
 
@@ -441,6 +441,7 @@ async fn run_faults(cluster: &Cluster, faults: &mut Faults, rng: &Rng, options: 
 /// Restarts processes that exited by themselves, as a supervisor does, and wipes the nodes that the operator has to
 /// wipe.
 async fn supervise(cluster: &Cluster, faults: &mut Faults) {
+    faults.read_damaged_rows();
     for id in cluster.members.take_nodes_to_wipe() {
         // A node that is down is reported again with the next attempt to add it.
         if cluster.handle(id).is_some() {

@@ -24,6 +24,11 @@ pub(super) enum Kind {
     ThrottledDisks(Vec<u64>, Duration),
     /// A write fails. The process exits and is restarted.
     IoError(u64),
+    /// A read fails once, half of the time during a start. The node must return with all its data.
+    ReadError(u64),
+    /// This node is down. Just before it returns and may need a snapshot, a row of the leader is damaged. Only the
+    /// leader may stop.
+    BitFlip(u64),
     /// A disk is full for some time.
     FullDisk(u64),
     /// A disk acknowledges syncs of the log without doing them, and then loses power. The node must detect the loss
@@ -54,7 +59,7 @@ pub(super) enum Kind {
 }
 
 /// The names of the kinds that every run draws from, as used in histories and JSON output.
-pub(crate) const KINDS: [&str; 18] = [
+pub(crate) const KINDS: [&str; 20] = [
     "kill",
     "pause",
     "partition",
@@ -64,6 +69,8 @@ pub(crate) const KINDS: [&str; 18] = [
     "hung-disk",
     "throttled-disks",
     "io-error",
+    "read-error",
+    "bit-flip",
     "full-disk",
     "lying-disk",
     "rolled-back-disk",
@@ -90,6 +97,8 @@ impl Kind {
             Self::HungDisk(..) => "hung-disk",
             Self::ThrottledDisks(..) => "throttled-disks",
             Self::IoError(_) => "io-error",
+            Self::ReadError(_) => "read-error",
+            Self::BitFlip(_) => "bit-flip",
             Self::FullDisk(_) => "full-disk",
             Self::LyingDisk(_) => "lying-disk",
             Self::RolledBackDisk(_) => "rolled-back-disk",
@@ -105,6 +114,15 @@ impl Kind {
         }
     }
 
+    /// How much longer than others it lasts.
+    pub(super) const fn extra_ms(&self) -> u64 {
+        match self {
+            // Time for the leader to purge its log.
+            Self::BitFlip(_) => 4000,
+            _ => 0,
+        }
+    }
+
     pub(super) fn nodes(&self) -> Vec<u64> {
         match self {
             Self::Kill(nodes) | Self::Restart(nodes) | Self::ThrottledDisks(nodes, _) => {
@@ -114,6 +132,8 @@ impl Kind {
             | Self::SlowDisk(id, _)
             | Self::HungDisk(id, _)
             | Self::IoError(id)
+            | Self::ReadError(id)
+            | Self::BitFlip(id)
             | Self::FullDisk(id)
             | Self::LyingDisk(id)
             | Self::RolledBackDisk(id)

@@ -1,5 +1,6 @@
 //! Injects random faults drawn from the seed. Several faults can overlap, and each ends by itself.
 
+mod damage;
 mod kind;
 mod rollback;
 mod schedules;
@@ -46,7 +47,7 @@ pub(crate) struct Faults {
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Faults after which a node has lost acknowledged data. Rolled-back disks are tracked separately.
-const DATA_LOSS: [&str; 2] = ["lying-disk", "wiped-disk"];
+const DATA_LOSS: [&str; 3] = ["bit-flip", "lying-disk", "wiped-disk"];
 
 /// Time after a disk fault in which it explains an exit of the node, in nanoseconds.
 const EXIT_DELAY_NS: u64 = 5_000_000_000;
@@ -101,7 +102,9 @@ impl Faults {
         let leader = self.cluster.leader().filter(|_| rng.percent(50));
         let target = leader.or_else(|| rng.pick(&ids)).unwrap_or(1);
         match rng.number(0..100) {
-            0..22 => draw_kill(&ids, target, rng),
+            0..3 => Kind::ReadError(target),
+            3..6 if self.may_lose_data() && self.membership_is_stable() => Kind::BitFlip(target),
+            3..22 => draw_kill(&ids, target, rng),
             22..34 => Kind::Pause(target),
             34..60 => self.partition(&ids, target),
             60..66 => Kind::Delay(Duration::from_millis(rng.number(5..60))),
@@ -145,7 +148,10 @@ impl Faults {
         let loses_data = |active: &ActiveFault| {
             matches!(
                 active.kind,
-                Kind::LyingDisk(_) | Kind::RolledBackDisk(_) | Kind::WipedDisk { .. }
+                Kind::LyingDisk(_)
+                    | Kind::RolledBackDisk(_)
+                    | Kind::WipedDisk { .. }
+                    | Kind::BitFlip(_)
             )
         };
         let data_loss_active = self.active.iter().any(loses_data);
@@ -209,7 +215,9 @@ impl Faults {
 
     async fn begin(&mut self, kind: Kind) {
         let longest = if self.options.read_leases { 1200 } else { 4000 };
-        let duration = self.cluster.paced(self.rng.number(200..longest));
+        let duration = self
+            .cluster
+            .paced(self.rng.number(200..longest) + kind.extra_ms());
         self.add_record(&kind);
         let at = self.records.len() - 1;
         match &kind {
@@ -237,6 +245,8 @@ impl Faults {
                 let writes = self.rng.number(0..8);
                 self.with_node(*id, |node| node.disk.fail_write(writes));
             }
+            Kind::ReadError(id) => self.fail_read(*id, at).await,
+            Kind::BitFlip(absent) => self.cluster.kill(*absent),
             Kind::FullDisk(id) => self.with_node(*id, |node| node.disk.set_full(true)),
             Kind::LyingDisk(id) => self.set_lying(*id, true),
             Kind::RolledBackDisk(id) => self.rollback = DiskRollback::new(&self.cluster, *id),
@@ -321,7 +331,7 @@ impl Faults {
             let recent = record
                 .until_ns
                 .is_none_or(|until| now_ns <= until + EXIT_DELAY_NS);
-            let disk = ["io-error", "full-disk"].contains(&record.kind.as_str());
+            let disk = ["io-error", "read-error", "full-disk"].contains(&record.kind.as_str());
             disk && recent && record.nodes == [id]
         };
         let found = self.records.iter().rposition(explains);
@@ -425,6 +435,11 @@ impl Faults {
             }
             Kind::Replace { old, .. } => self.cluster.members.allow_retirement(old),
             Kind::IoError(id) => self.with_node(id, |node| node.disk.fail_no_write()),
+            Kind::ReadError(id) => {
+                self.with_node(id, |node| _ = node.disk.fail_read(None));
+                self.restart(id).await;
+            }
+            Kind::BitFlip(absent) => self.flip_bit(absent, active.at).await,
             Kind::Reconfigure(id, _) => {
                 let setting = self.cluster.setup.layout.read_leases.clone();
                 self.reconfigure(id, setting, active.at).await;

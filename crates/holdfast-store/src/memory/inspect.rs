@@ -131,6 +131,17 @@ impl Incarnation {
     }
 
     pub(super) fn damage_row(&self, key: &[u8]) -> bool {
+        // On a real disk, snapshots have hard links to the state's tables.
+        let snapshots = Path::new(ROOT).join("snapshots");
+        for (path, file) in self.names.lock().files() {
+            let mut file = file.lock();
+            if path.starts_with(&snapshots)
+                && let Some(mut rows) = StateRows::decode(&file.written)
+                && rows.damage(key)
+            {
+                file.written = Arc::new(rows.encode());
+            }
+        }
         self.current_state()
             .is_some_and(|rows| rows.lock().damage(key))
     }

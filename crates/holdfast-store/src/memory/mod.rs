@@ -173,7 +173,7 @@ impl MemoryDisk {
         self.shared.incarnation.lock().flip_log_entry(index)
     }
 
-    /// Makes a row of the current state unreadable; false if it does not exist.
+    /// Makes a row unreadable in the current state and in snapshots; false if it does not exist.
     #[must_use]
     pub fn damage_row(&self, key: &[u8]) -> bool {
         self.shared.incarnation.lock().damage_row(key)

@@ -150,7 +150,7 @@ impl StateRows {
 
     /// Serializes the rows: length and bytes of each key, its row, and whether that is damaged. As with hard links, a
     /// checkpoint has the damage of its state.
-    fn encode(&self) -> Vec<u8> {
+    pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for (key, row) in self.rows_at(self.batch) {
             for piece in [key.as_slice(), row, &[u8::from(self.damaged.contains(key))]] {
