@@ -52,6 +52,8 @@ pub(crate) enum Action {
     KillAndDemote,
     /// See [`crate::faults::names::DeadAddress`].
     DeadAddress,
+    /// Kills the process, and starts it with failing reads. A running node reads mostly from its caches.
+    FailReads,
     /// Ends the process with SIGTERM. It must exit properly.
     Stop,
     /// Changes the data of a stopped node, for good. The last argument is a random number.
@@ -296,6 +298,12 @@ pub(crate) static ALL: &[Fault] = &[
         "io-error",
         "writes and syncs fail with EIO; the node exits and is then restarted and unsealed",
         Action::Affect(|target, _| Ok(Box::new(ShimFault::failed_calls(target, Errno::IO)?))),
+    )
+    .by_shim(),
+    disk(
+        "read-error",
+        "kills the node and starts it while reads fail with EIO; it exits and is then restarted and unsealed",
+        Action::FailReads,
     )
     .by_shim(),
     disk(

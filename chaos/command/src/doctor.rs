@@ -211,6 +211,7 @@ fn attempt(fault: &Fault, disk: &anyhow::Result<SmallDisk>) -> anyhow::Result<St
         Action::Kill
         | Action::KillAndDemote
         | Action::DeadAddress
+        | Action::FailReads
         | Action::Stop
         | Action::Link(..) => Evidence::new(true, "not tested"),
     };

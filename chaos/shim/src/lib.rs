@@ -12,6 +12,7 @@
 mod clock;
 mod control;
 mod files;
+mod processors;
 
 use holdfast_shim_layout as layout;
 use std::fs::File;
@@ -42,6 +43,7 @@ extern "C" fn start() {
     }
     clock::find_original();
     control::map();
+    processors::read_setting();
 }
 
 /// Shuts down an ext4 file system so that unsynced data is lost.

@@ -101,6 +101,7 @@ impl ShimFault {
                 (rule::CALLS, calls),
                 (rule::EFFECT, effect),
                 (rule::VALUE, value),
+                (rule::SKIP, 0),
                 (rule::SEEN, 0),
                 (rule::HITS, 0),
             ],
@@ -122,6 +123,15 @@ impl ShimFault {
     pub(crate) fn failed_calls(target: &Target, error: Errno) -> anyhow::Result<Self> {
         let all = calls::SYNC | calls::WRITE | calls::ALLOCATE;
         Self::on_files(target, all, effect::FAIL, number(error))
+    }
+
+    /// Reads fail, from one on that the random number selects among those of a start.
+    pub(crate) fn failed_reads(target: &Target, random: u64) -> anyhow::Result<Self> {
+        /// A start with tables has more.
+        const READS: u64 = 24;
+        let mut fault = Self::on_files(target, calls::READ, effect::FAIL, number(Errno::IO))?;
+        fault.words.push((rule::SKIP, random % READS));
+        Ok(fault)
     }
 
     /// One write writes only its first half, then fails.

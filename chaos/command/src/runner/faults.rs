@@ -5,6 +5,7 @@ use super::timeline::Timeline;
 use crate::catalogue::{Action, Fault, Group};
 use crate::cluster;
 use crate::faults::names::DeadAddress;
+use crate::faults::shim::ShimFault;
 use crate::faults::{Effect, Evidence};
 use crate::schedule::Step;
 use anyhow::{Context, anyhow, ensure};
@@ -135,6 +136,7 @@ impl Timeline<'_> {
                 install(&mut effects)?;
                 verify(&mut effects)
             }
+            Action::FailReads => return self.restart_with_failing_reads(nodes, step.pick),
             Action::Stop => {
                 for id in nodes {
                     if let Err(how) = cluster::stop(self.testbed.cluster.node(*id)?).await {
@@ -176,6 +178,23 @@ impl Timeline<'_> {
             }
         };
         Ok((seen, effects))
+    }
+
+    fn restart_with_failing_reads(
+        &mut self,
+        nodes: &[u64],
+        random: u64,
+    ) -> anyhow::Result<(Evidence, Effects)> {
+        let mut effects = Effects::new();
+        for target in self.testbed.targets(nodes)? {
+            let mut fault = ShimFault::failed_reads(&target, random)?;
+            block_in_place(|| self.testbed.kill(&[target.node]))?;
+            fault.install()?;
+            self.testbed.cluster.restart(target.node)?;
+            effects.push((format!("n{}: ", target.node), Box::new(fault)));
+        }
+        // The failed reads are counted when it is healed.
+        Ok((Evidence::default(), effects))
     }
 
     /// Heals the faults whose time is over, or all. If one cannot be healed, the others are healed nevertheless.

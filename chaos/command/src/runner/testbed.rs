@@ -57,7 +57,7 @@ impl Testbed {
         let mut cluster = Cluster::create(dir, binary, shape, &peers)?;
         let faults = scenario.faults();
         let mut faults = faults.iter().filter_map(|name| catalogue::find(name));
-        let needs_shim = faults.any(|fault| fault.shim);
+        let needs_shim = faults.any(|fault| fault.shim) || shape.processors.is_some();
         let (mut disks, mut shims) = (BTreeMap::new(), BTreeMap::new());
         for (id, node) in cluster.nodes_mut() {
             fs::create_dir(&node.disk)?;
@@ -71,6 +71,10 @@ impl Testbed {
             if needs_shim {
                 let shim = Shim::create(&dir.join(format!("shim{id}")), &node.disk)?;
                 node.variables.clone_from(&shim.environment);
+                if let Some(count) = shape.processors {
+                    let name = holdfast_shim_layout::PROCESSORS_ENV;
+                    node.variables.push((name.into(), count.to_string().into()));
+                }
                 shims.insert(id, Arc::new(shim));
             }
         }

@@ -34,7 +34,7 @@ shipped! {
     "region-loss" "home-region" "region-brownout"
     "holder-region-cut" "holder-region-slow" "holder-region-pause"
     "measure-regions" "measure-read-leases" "measure-failover"
-    "full-disk" "hung-disk" "slow-disk" "io-error" "no-space" "torn-write"
+    "full-disk" "hung-disk" "slow-disk" "io-error" "read-error" "no-space" "torn-write"
     "bit-flip-log" "bit-flip-state" "bit-flip-manifest"
     "rolled-back-disk" "rolled-back-leader" "wiped-disk" "wiped-leader" "wiped-in-restart"
     "lying-fsync-control" "clock-jump" "clock-drift" "seal-unseal-storm" "token-storm"
@@ -101,6 +101,9 @@ pub(crate) struct ClusterShape {
     pub(crate) nodes: u64,
     /// Timing preset.
     pub(crate) preset: Preset,
+    /// The number of processors for which each node starts threads; by default those of this machine.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) processors: Option<std::num::NonZeroU8>,
     /// Whether clients use TLS.
     pub(crate) tls: bool,
     /// Whether nodes renew their own certificates.
@@ -126,6 +129,7 @@ impl Default for ClusterShape {
         Self {
             nodes: 3,
             preset: Preset::Lan,
+            processors: None,
             tls: false,
             renews_certificates: false,
             disk: Disk::Dir,

@@ -11,6 +11,8 @@ pub const CONTROL_ENV: &str = "HOLDFAST_SHIM_CONTROL";
 pub const DIR_ENV: &str = "HOLDFAST_SHIM_DIR";
 /// Environment variable with the mount point of an ext4 file system. The process only cuts its power and exits.
 pub const CUT_ENV: &str = "HOLDFAST_SHIM_CUT";
+/// Environment variable with the number of processors that the process is told it has.
+pub const PROCESSORS_ENV: &str = "HOLDFAST_SHIM_PROCESSORS";
 /// Exit code after the power was cut. Not 0, which a process without the shim returns.
 pub const CUT: i32 = 99;
 
