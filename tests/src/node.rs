@@ -15,6 +15,8 @@ use std::time::Instant;
 /// If it was not built.
 #[must_use]
 pub fn binary() -> PathBuf {
+    // Every test that starts a server passes here.
+    holdfast_skip::keep_logs_on_panic();
     if let Some(path) = std::env::var_os("HOLDFAST_BIN") {
         return path.into();
     }

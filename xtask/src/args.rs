@@ -30,8 +30,9 @@ Usage: cargo xtask <COMMAND>
       --verify           install each artifact in a chroot and run a cluster from it; needs root
       --windows          make the archive of holdfast-cli for Windows instead
   windows              Build holdfast-cli for Windows, and test it under Wine
-  ci                   Run the linters, every test that has not passed in `test`, the packages,
-                       chaos scenarios, simulations and seeded bugs
+  ci                   Run the linters, every test that has not passed in `test`, chaos scenarios
+                       and simulations
+      --full             also the packages, the builds for other systems and the seeded bugs
       --only STEP        run only this step (can be repeated)
       --from STEP        run this step and all later ones
       --list             list the steps

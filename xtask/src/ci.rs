@@ -55,6 +55,8 @@ const STEPS: [Step; 21] = [
     ("sim", "run simulations, check determinism", Ci::sim),
 ];
 
+/// These steps run only with `--full`, or by name.
+const FULL: [&str; 3] = ["laptops", "packages", "mutants"];
 /// These steps often wait for timers and other processes.
 const WAITING: [&str; 3] = ["tests", "packages", "chaos"];
 /// These steps only compute, so a busy machine cannot change their results.
@@ -88,6 +90,7 @@ struct Ci {
     /// The simulator with the seeded bugs, once a step has built it.
     simulator: Option<PathBuf>,
     count: Count,
+    is_full: bool,
 }
 
 /// The result of a step.
@@ -102,15 +105,21 @@ struct Ended {
 pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
     if args.flag("--list") {
         for (name, what, _) in STEPS {
-            println!("{name:<8}  {what}");
+            let when = if FULL.contains(&name) {
+                " (with --full)"
+            } else {
+                ""
+            };
+            println!("{name:<8}  {what}{when}");
         }
         return Ok(());
     }
-    let steps = choose(&mut args)?;
     let mut ci = Ci::new(places);
+    ci.is_full = args.flag("--full");
+    let steps = choose(&mut args, ci.is_full)?;
     args.finish()?;
     let started = Instant::now();
-    let results = if steps.len() == STEPS.len() {
+    let results = if steps.len() >= STEPS.len() - FULL.len() {
         ci.run_overlapping(&steps)
     } else {
         ci.run_in_order(&steps)
@@ -130,7 +139,7 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
 }
 
 /// The steps that the arguments choose: with `--only` these, with `--from` this and all later ones, else all.
-fn choose(args: &mut Args) -> Result<Vec<Step>> {
+fn choose(args: &mut Args, is_full: bool) -> Result<Vec<Step>> {
     let mut only: Vec<String> = Vec::new();
     while let Some(name) = args.value("--only")? {
         only.push(name);
@@ -142,9 +151,11 @@ fn choose(args: &mut Args) -> Result<Vec<Step>> {
     }
     let steps = STEPS.into_iter();
     let steps = steps.skip_while(|(name, ..)| from.as_ref().is_some_and(|from| from != name));
-    Ok(steps
-        .filter(|(name, ..)| only.is_empty() || only.iter().any(|only| only == name))
-        .collect())
+    let is_chosen = |(name, ..): &Step| match only.as_slice() {
+        [] => is_full || !FULL.contains(name),
+        only => only.iter().any(|only| only == name),
+    };
+    Ok(steps.filter(is_chosen).collect())
 }
 
 /// Runs a command that must succeed. Returns an empty note for the summary.
@@ -160,6 +171,7 @@ impl Ci {
             suite: None,
             simulator: None,
             count: Count::default(),
+            is_full: false,
         }
     }
 
@@ -379,6 +391,9 @@ impl Ci {
 
     fn tests(&mut self, progress: &mut Progress) -> Result<String> {
         let mut count = Count::default();
+        if self.is_full {
+            self.suite()?.try_every_case();
+        }
         let ended = self.suite()?.run_second_part(&mut count, progress);
         self.count = count;
         ended
@@ -428,13 +443,17 @@ mod tests {
     use super::*;
 
     fn chosen(line: &str) -> Result<Vec<&'static str>> {
-        let steps = choose(&mut Args::new(line.split(' ').map(str::to_owned)))?;
+        let mut args = Args::new(line.split(' ').map(str::to_owned));
+        let is_full = args.flag("--full");
+        let steps = choose(&mut args, is_full)?;
         Ok(steps.into_iter().map(|(name, ..)| name).collect())
     }
 
     #[test]
     fn only_and_from_choose_steps() {
-        assert_eq!(chosen("").unwrap().len(), STEPS.len());
+        assert_eq!(chosen("--full").unwrap().len(), STEPS.len());
+        assert_eq!(chosen("").unwrap().len(), STEPS.len() - FULL.len());
+        assert_eq!(chosen("--only mutants").unwrap(), ["mutants"]);
         assert_eq!(chosen("--only sim --only tests").unwrap(), ["tests", "sim"]);
         assert_eq!(chosen("--from docs").unwrap(), ["docs", "sim"]);
         let unknown = chosen("--only dance").unwrap_err();

@@ -1,5 +1,6 @@
 //! Reports tests that cannot run on this machine. libtest counts a test that returns early as passed, so `cargo xtask`
-//! reads these reports. It installs what is missing and runs the test again, or names the test as skipped.
+//! reads these reports. It installs what is missing and runs the test again, or names the test as skipped. A failed
+//! set-up is reported in the same way.
 //!
 //! Invariant: in CI, a program that stays missing fails the run.
 
@@ -7,7 +8,9 @@ use std::env;
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::thread;
+use std::process::Command;
+use std::sync::Once;
+use std::{panic, thread};
 
 /// Names the file for reports. xtask sets it for each test.
 const REPORTS: &str = "HOLDFAST_SKIPPED";
@@ -44,6 +47,28 @@ pub fn client_program(variable: &str) -> Option<PathBuf> {
 /// privilege. CI accepts that, and names the test.
 pub fn unsupported(reason: &str) {
     report("unsupported", reason);
+}
+
+/// Reports that the test is about to fail before it has checked anything. xtask repeats it once, and names it.
+pub fn setup_failed() {
+    report("setup", "failed");
+}
+
+/// Lets xtask read the logs in the test's temporary directories after a panic, which deletes them.
+pub fn keep_logs_on_panic() {
+    static INSTALLED: Once = Once::new();
+    let Some(kept) = env::var_os("HOLDFAST_KEPT") else {
+        return;
+    };
+    INSTALLED.call_once(|| {
+        let print = panic::take_hook();
+        panic::set_hook(Box::new(move |panic| {
+            print(panic);
+            let mut link = Command::new("cp");
+            link.arg("-alxfT").arg(env::temp_dir()).arg(&kept);
+            let _files_may_vanish = link.output();
+        }));
+    });
 }
 
 /// `cargo xtask test` runs the same tests on every machine, whatever is installed.

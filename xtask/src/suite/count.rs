@@ -15,11 +15,15 @@ pub(crate) struct Count {
     pub(crate) failed: Vec<(String, String)>,
     /// The tests that could not run here, each with the reason.
     pub(crate) skipped: Vec<String>,
+    /// The IDs of the tests that ran twice, because their set-up failed.
+    repeated: Vec<String>,
 }
 
 impl Count {
     pub(super) fn add(&mut self, finished: &Finished) {
         let id = finished.test.id();
+        self.repeated
+            .extend(finished.setup_failed.then(|| id.clone()));
         match &finished.verdict {
             Verdict::Passed => self.passed += 1,
             Verdict::Failed(output) => self.failed.push((id, excerpt(output))),
@@ -37,6 +41,9 @@ impl fmt::Display for Count {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for id in &self.skipped {
             writeln!(f, "skipped: {id}")?;
+        }
+        for id in &self.repeated {
+            writeln!(f, "repeated after a failed set-up: {id}")?;
         }
         for (id, excerpt) in &self.failed {
             writeln!(f, "failed: cargo xtask test {id}{excerpt}")?;

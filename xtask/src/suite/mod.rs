@@ -3,8 +3,10 @@
 mod build;
 mod count;
 mod interruption;
+mod order;
 mod parts;
 mod runner;
+mod scratch;
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -12,7 +14,7 @@ use std::fs::{self, Permissions};
 use std::num::NonZeroUsize;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::{env, process, thread};
+use std::{env, thread};
 
 use anyhow::{Context, Result, bail, ensure};
 
@@ -27,6 +29,7 @@ use crate::workspace::{TargetKind, Workspace};
 use build::{BuiltTests, Test};
 pub(crate) use count::Count;
 use interruption::Interruption;
+use order::PastTimes;
 use runner::{Finished, Runner, Verdict};
 
 /// Programs that a machine on which `up` works may lack. In the first part, they fail on every machine.
@@ -158,6 +161,11 @@ impl Suite {
         })
     }
 
+    /// Lets the tests that otherwise take a sample try every case.
+    pub(crate) fn try_every_case(&mut self) {
+        self.built.variables.push(("HOLDFAST_FULL", "1".into()));
+    }
+
     /// The library that injects disk faults.
     pub(crate) fn shim(&self) -> Result<&OsString> {
         let mut variables = self.built.variables.iter();
@@ -282,29 +290,28 @@ impl Suite {
 
     fn run(
         &self,
-        tests: Vec<Test>,
+        mut tests: Vec<Test>,
         variables: &[(&'static str, OsString)],
         progress: &mut Progress,
     ) -> Result<Vec<Finished>> {
-        let scratch = self
-            .places
-            .target
-            .join(format!("test-output-{}", process::id()));
-        fs::create_dir_all(&scratch).context("cannot write to the target directory")?;
+        let times = PastTimes::read(&self.places.cache);
+        tests.sort_by_cached_key(|test| times.rank(test.id()));
         let interruption = Interruption::catch()?;
         let runner = Runner {
-            scratch: &scratch,
+            failures: &self.places.target.join("failed-tests"),
             variables,
             jobs: self.jobs,
             shows_output: self.shows_output,
             limit: runner::LIMIT,
             interrupted: interruption.flag(),
         };
-        let finished = runner.run(tests, progress);
-        checkout::remove(&scratch)?;
-        let mut finished = finished?;
+        let mut finished = runner.run(tests, progress)?;
+        PastTimes::update(&self.places.cache, &finished)?;
         finished.sort_by_key(|it| std::cmp::Reverse(it.took));
-        let line = |it: &Finished| format!("{:.2}\t{}\n", it.took.as_secs_f64(), it.test.id());
+        let line = |it: &Finished| {
+            let [took, computed] = [it.took, it.computed].map(|it| it.as_secs_f64());
+            format!("{took:.2}\t{computed:.2}\t{}\n", it.test.id())
+        };
         progress.append_log(
             "test-seconds",
             &finished.iter().map(line).collect::<String>(),

@@ -141,6 +141,8 @@ mod tests {
             test,
             verdict,
             took,
+            computed: took,
+            setup_failed: false,
         });
         let finished: Vec<Finished> = finished.collect();
         let rest = || -> Vec<String> {

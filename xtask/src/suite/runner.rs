@@ -1,22 +1,23 @@
 //! Runs each test in a process of its own. cargo-nextest does the same, but takes minutes to install from source.
 //!
 //! Invariants: every test gets exactly one verdict. A test passes only if its binary says that it ran. Nothing in a
-//! test's process group outlives it.
+//! test's process group outlives it. Only a test that reports a failed set-up is repeated, and only once.
 
 use std::collections::VecDeque;
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid};
 
 use super::build::Test;
+use super::scratch::TestScratch;
 use crate::child::{self, Progress, duration};
 
 /// A test is killed after this time.
@@ -46,11 +47,15 @@ pub(super) struct Finished {
     pub(super) test: Test,
     pub(super) verdict: Verdict,
     pub(super) took: Duration,
+    /// The processor time of the test and of the processes that it waited for.
+    pub(super) computed: Duration,
+    /// Its first attempt failed in the set-up.
+    pub(super) setup_failed: bool,
 }
 
 pub(super) struct Runner<'a> {
-    /// For the output of running tests.
-    pub(super) scratch: &'a Path,
+    /// Gets a directory with the logs of each failure.
+    pub(super) failures: &'a Path,
     pub(super) variables: &'a [(&'static str, OsString)],
     /// How many tests run at once.
     pub(super) jobs: usize,
@@ -64,7 +69,7 @@ struct Running {
     test: Test,
     process: Child,
     started: Instant,
-    output: PathBuf,
+    scratch: TestScratch,
 }
 
 impl Drop for Running {
@@ -77,6 +82,19 @@ impl Drop for Running {
 impl Runner<'_> {
     /// Runs the tests in their order, and prints the output of each that fails.
     pub(super) fn run(&self, tests: Vec<Test>, progress: &mut Progress) -> Result<Vec<Finished>> {
+        let mut finished = self.run_once(tests, progress)?;
+        for first in finished.iter_mut().filter(|it| it.setup_failed) {
+            eprintln!(
+                "  its set-up failed, so it runs again alone: {}",
+                first.test.id()
+            );
+            let again = self.run_once(vec![first.test.clone()], progress)?;
+            first.verdict = again[0].verdict.clone();
+        }
+        Ok(finished)
+    }
+
+    fn run_once(&self, tests: Vec<Test>, progress: &mut Progress) -> Result<Vec<Finished>> {
         let total = tests.len();
         let mut waiting = VecDeque::from(tests);
         let (mut running, mut finished) = (Vec::<Running>::new(), Vec::new());
@@ -85,23 +103,17 @@ impl Runner<'_> {
             while running.len() < self.jobs
                 && let Some(test) = waiting.pop_front()
             {
-                running.push(self.start(test, waiting.len())?);
+                running.push(self.start(test)?);
             }
             thread::sleep(POLL);
             for at in (0..running.len()).rev() {
-                if let Some(verdict) = self.verdict(&mut running[at])? {
+                if let Some(result) = self.result(&mut running[at])? {
                     let ended = running.remove(at);
-                    if let Verdict::Failed(output) = &verdict {
+                    if let Verdict::Failed(output) = &result.verdict {
                         progress.clear();
-                        eprintln!("✗ cargo xtask test {}", ended.test.id());
-                        child::print_end(output);
+                        self.show_failure(&ended, output)?;
                     }
-                    let (test, took) = (ended.test.clone(), ended.started.elapsed());
-                    finished.push(Finished {
-                        test,
-                        verdict,
-                        took,
-                    });
+                    finished.push(result);
                 }
             }
             progress.show(|| {
@@ -112,11 +124,22 @@ impl Runner<'_> {
         Ok(finished)
     }
 
-    fn start(&self, test: Test, number: usize) -> Result<Running> {
-        let output = self.scratch.join(format!("{number}.log"));
-        let reports = output.with_extension("reports");
-        let log = fs::write(&reports, "").and_then(|()| File::create(&output));
-        let log = log.with_context(|| format!("cannot write {}", output.display()))?;
+    fn show_failure(&self, ended: &Running, output: &str) -> Result<()> {
+        let id = ended.test.id();
+        eprintln!("✗ cargo xtask test {id}");
+        child::print_end(output);
+        let name = id.replace(" --", "-").replace(' ', "-").replace("::", "-");
+        let mut dirs = (1..).map(|attempt| self.failures.join(format!("{name}.{attempt}")));
+        let dir = dirs.find(|dir| !dir.exists()).context("no free name")?;
+        let excerpts = ended.scratch.save_logs(&dir);
+        let excerpts = excerpts.with_context(|| format!("cannot write {}", dir.display()))?;
+        eprintln!("{excerpts}    its logs are in {}", dir.display());
+        Ok(())
+    }
+
+    fn start(&self, test: Test) -> Result<Running> {
+        let scratch = TestScratch::create().context("cannot create a temporary directory")?;
+        let log = File::create(scratch.output())?;
         let mut command = Command::new(&test.binary.path);
         for name in CLOUD_SECRETS {
             command.env_remove(name);
@@ -125,7 +148,9 @@ impl Runner<'_> {
             .args(["--exact", &test.name, "--nocapture", "--include-ignored"])
             .current_dir(&test.binary.directory)
             .env("CARGO_MANIFEST_DIR", &test.binary.directory)
-            .env("HOLDFAST_SKIPPED", reports)
+            .env("HOLDFAST_SKIPPED", scratch.reports())
+            .env("HOLDFAST_KEPT", scratch.kept())
+            .env("TMPDIR", scratch.temporary())
             .envs(NO_CLOUD)
             .envs(self.variables.iter().cloned())
             .stdin(Stdio::null())
@@ -138,31 +163,36 @@ impl Runner<'_> {
             test,
             process,
             started: Instant::now(),
-            output,
+            scratch,
         })
     }
 
     /// `None` while the test runs.
-    fn verdict(&self, running: &mut Running) -> Result<Option<Verdict>> {
-        let status = running.process.try_wait()?;
-        if status.is_none() && running.started.elapsed() < self.limit {
+    fn result(&self, running: &mut Running) -> Result<Option<Finished>> {
+        let took = running.started.elapsed();
+        // The times of a process can be read until it is reaped.
+        let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        let process = WaitId::Pid(Pid::from_child(&running.process));
+        if waitid(process, peek)?.is_none() && took < self.limit {
             return Ok(None);
         }
+        let computed = processor_time(&running.process).unwrap_or(took);
+        let status = running.process.try_wait()?;
         let take = |file: &Path| -> Result<String> {
-            let bytes = fs::read(file).and_then(|it| fs::remove_file(file).map(|()| it));
+            let bytes = fs::read(file);
             let bytes = bytes.with_context(|| format!("cannot read {}", file.display()))?;
             Ok(String::from_utf8_lossy(&bytes).into_owned())
         };
-        let output = take(&running.output)?;
+        let output = take(&running.scratch.output())?;
         if self.shows_output && status.is_some_and(|it| it.success()) {
             print!("{output}");
         }
-        let reports = take(&running.output.with_extension("reports"))?;
+        let reports = take(&running.scratch.reports())?;
         let reported = |prefix: &str| {
             let mut lines = reports.lines();
             lines.find_map(|line| Some(line.strip_prefix(prefix)?.to_owned()))
         };
-        Ok(Some(match status {
+        let verdict = match status {
             None => Verdict::Failed(format!("{output}\nkilled after {}", duration(self.limit))),
             Some(status) if !status.success() => Verdict::Failed(format!("{output}\n{status}")),
             Some(_) if !output.contains("test result: ok. 1 passed") => {
@@ -171,8 +201,23 @@ impl Runner<'_> {
             Some(_) => (reported("needs ").map(Verdict::Needs))
                 .or_else(|| reported("unsupported ").map(Verdict::Unsupported))
                 .unwrap_or(Verdict::Passed),
+        };
+        Ok(Some(Finished {
+            test: running.test.clone(),
+            setup_failed: matches!(verdict, Verdict::Failed(_)) && reported("setup ").is_some(),
+            verdict,
+            took,
+            computed,
         }))
     }
+}
+
+/// The sum of `utime`, `stime`, `cutime` and `cstime` in proc(5), which count hundredths of a second.
+fn processor_time(process: &Child) -> Option<Duration> {
+    let stat = fs::read_to_string(format!("/proc/{}/stat", process.id())).ok()?;
+    let fields = stat.rsplit_once(") ")?.1.split(' ').skip(11).take(4);
+    let ticks: Option<u64> = fields.map(|it| it.parse::<u64>().ok()).sum();
+    Some(Duration::from_millis(ticks? * 10))
 }
 
 #[cfg(test)]
@@ -190,6 +235,9 @@ mod tests {
     const SCRIPT: &str = r#"#!/bin/sh
         case $2 in
         fails) echo "left: 1"; exit 101 ;;
+        asserts) mkdir asserted && echo "role=leader" >"$TMPDIR/node1.log" && exit 1 ;;
+        slow-setup) mkdir tried && echo "setup failed" >>"$HOLDFAST_SKIPPED" && exit 1 ;;
+        broken-setup) echo "setup failed" >>"$HOLDFAST_SKIPPED"; exit 1 ;;
         exits) exit 0 ;;
         hangs) exec sleep 600 ;;
         needs) echo "needs /usr/bin/x" >>"$HOLDFAST_SKIPPED" ;;
@@ -199,7 +247,11 @@ mod tests {
 
     fn verdicts(names: &[&str], limit: Duration) -> Vec<Verdict> {
         let home = tempfile::tempdir().unwrap();
-        let home = home.path();
+        let finished = run_in(home.path(), names, limit);
+        finished.into_iter().map(|it| it.verdict).collect()
+    }
+
+    fn run_in(home: &Path, names: &[&str], limit: Duration) -> Vec<Finished> {
         let binary = Arc::new(TestBinary {
             name: "script".to_owned(),
             kind: TargetKind::Integration,
@@ -214,7 +266,7 @@ mod tests {
             is_ignored: false,
         };
         let runner = Runner {
-            scratch: home,
+            failures: home,
             variables: &[],
             jobs: 2,
             shows_output: false,
@@ -226,7 +278,27 @@ mod tests {
             .run(names.iter().map(test).collect(), &mut progress)
             .unwrap();
         finished.sort_by_key(|it| names.iter().position(|name| *name == it.test.name));
-        finished.into_iter().map(|it| it.verdict).collect()
+        finished
+    }
+
+    #[test]
+    fn only_a_failed_setup_is_repeated_and_logs_are_kept() {
+        let home = tempfile::tempdir().unwrap();
+        let finished = run_in(
+            home.path(),
+            &["asserts", "slow-setup", "broken-setup"],
+            LIMIT,
+        );
+        let result = |it: &Finished| (it.verdict == Verdict::Passed, it.setup_failed);
+        let results: Vec<_> = finished.iter().map(result).collect();
+        assert_eq!(results, [(false, false), (true, true), (false, true)]);
+        let is_kept = |name| {
+            home.path()
+                .join(format!("script-integration-{name}"))
+                .exists()
+        };
+        assert!(is_kept("asserts.1/node1.log") && is_kept("slow-setup.1/output"));
+        assert!(is_kept("broken-setup.2") && !is_kept("broken-setup.3"));
     }
 
     #[test]
