@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 /// Kills the leader repeatedly. Returns process figures and, for each kill, the milliseconds until the first
 /// acknowledged write through another node.
 pub(crate) async fn measure(kills: usize) -> anyhow::Result<(Process, Vec<f64>)> {
-    let mut cluster = Cluster::ready(3).await;
+    let mut cluster = Cluster::configured(3).with_lan_timing().made_ready().await;
     let mut idle_mib: f64 = 0.0;
     for node in &cluster.nodes {
         idle_mib = idle_mib.max(resident_mib(node.pid(), "VmRSS")?);
@@ -38,7 +38,7 @@ const LOAD: Duration = Duration::from_secs(2);
 
 /// Moves leadership repeatedly while clients write through the other nodes: by command, and by stopping the leader.
 pub(crate) async fn switchovers(count: usize) -> anyhow::Result<Switchovers> {
-    let mut cluster = Cluster::ready(3).await;
+    let mut cluster = Cluster::configured(3).with_lan_timing().made_ready().await;
     let mut measured = Switchovers::new();
     for round in 0..count * 2 {
         let leader = cluster.leader().await;

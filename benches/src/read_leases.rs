@@ -30,7 +30,7 @@ pub(crate) async fn measure(
     span: Duration,
 ) -> anyhow::Result<Vec<Compared>> {
     let plain = Cluster::ready_for_load(NODES.len()).await;
-    let leased = Cluster::configured_for_load(NODES.len());
+    let leased = Cluster::configured_for_load(NODES.len()).with_lan_timing();
     leased.configure_read_leases(&[])?;
     let leased = leased.made_ready().await;
     leased.wait_for_read_leases(&NODES).await?;

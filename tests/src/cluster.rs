@@ -7,6 +7,7 @@ use crate::node::{Node, binary};
 use crate::wait::{eventually, try_until, until};
 use anyhow::{Context, bail, ensure};
 use holdfast_ports::free_address;
+use holdfast_skip::setup_failed;
 use serde_json::{Value, json};
 use std::fmt::Write;
 use std::fs;
@@ -247,7 +248,8 @@ impl Cluster {
             binary: binary(),
             tls,
             log_level,
-            timing: "lan",
+            // With `lan`, a busy machine moves the leadership under a test.
+            timing: "wan",
             home_region: String::new(),
             members: (0..count).map(|_| member(free_address())).collect(),
         };
@@ -268,7 +270,7 @@ impl Cluster {
     pub async fn uninitialized(count: usize) -> Self {
         let mut cluster = Self::configured(count);
         let started = cluster.start_all().await;
-        cluster.require(started);
+        cluster.require(started.inspect_err(|_| setup_failed()));
         cluster
     }
 
@@ -283,21 +285,34 @@ impl Cluster {
         Self::temporary(count, true, "debug").made_ready().await
     }
 
-    /// Like [`Cluster::ready_with_tls`], with the log level of a new installation.
+    /// Like [`Cluster::ready_with_tls`], with the log level and the timing of a new installation.
     pub async fn ready_for_load(count: usize) -> Self {
-        Self::configured_for_load(count).made_ready().await
+        Self::configured_for_load(count)
+            .with_lan_timing()
+            .made_ready()
+            .await
     }
 
-    /// The cluster of [`Cluster::ready_for_load`], not yet started.
+    /// A cluster with TLS and the log level of a new installation, not yet started.
     #[must_use]
     pub fn configured_for_load(count: usize) -> Self {
         Self::temporary(count, true, "info")
     }
 
+    /// Gives a configured cluster the default timing, for tests and measurements of failover.
+    #[must_use]
+    pub fn with_lan_timing(mut self) -> Self {
+        for node in &mut self.nodes {
+            node.variables
+                .push(("HOLDFAST_CLUSTER_TIMING".into(), "lan".into()));
+        }
+        self
+    }
+
     /// Does for a configured cluster what [`Cluster::ready`] does.
     pub async fn made_ready(mut self) -> Self {
         let up = self.bring_up().await;
-        self.require(up);
+        self.require(up.inspect_err(|_| setup_failed()));
         let root = self.root(1);
         let body = json!({ "type": "kv", "options": { "version": "2" } });
         eventually("the first mount", || async {

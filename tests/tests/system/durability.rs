@@ -33,7 +33,7 @@ async fn write_counter(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn killed_leader_loses_no_acknowledged_write() {
-    let mut cluster = Cluster::ready(3).await;
+    let mut cluster = Cluster::configured(3).with_lan_timing().made_ready().await;
     let leader = cluster.leader().await;
     let survivors = cluster.followers().await;
     let clients: Vec<Http> = survivors.iter().map(|id| cluster.root(*id)).collect();

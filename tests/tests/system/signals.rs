@@ -55,7 +55,7 @@ async fn sighup_reloads_and_bad_files_change_nothing() {
 
     let changed = config
         .replace("\"debug\"", "\"warn\"")
-        .replace("\"lan\"", "\"wan\"");
+        .replace("\"wan\"", "\"lan\"");
     fs::write(&node.config, changed).expect("another level");
     signal(&cluster, "HUP", "need a restart sections=\"cluster\"").await;
     let received = log(&cluster).matches("SIGHUP received").count();

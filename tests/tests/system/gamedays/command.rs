@@ -26,8 +26,6 @@ impl Stage {
     async fn of(cluster: Cluster) -> Self {
         for node in &cluster.nodes {
             let text = fs::read_to_string(&node.config).expect("a file");
-            // A plan chooses the leader seconds before its fault. With `lan`, a pause of 300 ms replaces it.
-            let text = text.replace("\"lan\"", "\"wan\"");
             fs::write(&node.config, text + "\n[gameday]\nallow_faults = true\n").expect("a file");
         }
         let cluster = cluster.made_ready().await;
