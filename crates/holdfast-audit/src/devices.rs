@@ -1,4 +1,7 @@
 //! The devices that run on this node.
+//!
+//! They outlive a seal, because a sealed node still records key ceremonies and sends its spools. The first request of each
+//! unseal makes them match the stored settings.
 
 use crate::chain::{Checkpoint, Link};
 use crate::device::{Device, DeviceState, Place};
@@ -16,7 +19,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc};
 
 /// The running devices.
-type Active = Arc<[Arc<Device>]>;
+pub type ActiveDevices = Arc<[Arc<Device>]>;
 
 /// Longest time that a request waits for devices.
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -35,6 +38,8 @@ pub struct Unrecorded;
 pub struct Devices {
     directories: Directories,
     running: RwLock<Running>,
+    /// Devices that a restore has removed. They get no records, but still send those in their spools.
+    draining: Mutex<Vec<Arc<Device>>>,
     checkpoints: mpsc::Sender<Checkpoint>,
     receiver: Mutex<Option<mpsc::Receiver<Checkpoint>>>,
     searches: Arc<Semaphore>,
@@ -42,6 +47,8 @@ pub struct Devices {
 
 #[derive(Default)]
 struct Running {
+    /// The number of the unseal whose settings they follow; 0 before the first.
+    unseal: u64,
     /// See [`Settings::generation`].
     generation: u64,
     devices: Arc<[Arc<Device>]>,
@@ -60,6 +67,7 @@ impl Devices {
                 more: Vec::new(),
             },
             running: RwLock::default(),
+            draining: Mutex::default(),
             checkpoints,
             receiver: Mutex::new(Some(receiver)),
             searches: Arc::new(Semaphore::new(AT_ONCE_MAX)),
@@ -96,7 +104,10 @@ impl Devices {
     #[must_use]
     pub fn states(&self) -> Vec<DeviceState> {
         let devices = Arc::clone(&self.running.read().devices);
-        devices.iter().map(|device| device.state()).collect()
+        let mut draining = self.draining.lock();
+        draining.retain(|device| device.state().waiting_bytes > 0);
+        let all = devices.iter().chain(draining.iter());
+        all.map(|device| device.state()).collect()
     }
 
     /// Makes file devices close files that were rotated, and create new ones.
@@ -117,7 +128,7 @@ impl Devices {
     pub async fn for_sealed_node(&self, node: NodeId) -> Arc<[Arc<Device>]> {
         let started = || {
             let running = self.running.read();
-            (running.generation > 0 || !running.devices.is_empty())
+            (running.unseal > 0 || !running.devices.is_empty())
                 .then(|| Arc::clone(&running.devices))
         };
         let Some(directory) = self.directories.own.clone() else {
@@ -134,7 +145,7 @@ impl Devices {
         };
         let entries: Vec<Entry> = serde_json::from_slice(&stored).unwrap_or_default();
         let mut running = self.running.write();
-        if running.generation == 0 && running.devices.is_empty() {
+        if running.unseal == 0 && running.devices.is_empty() {
             let entries = entries.iter().take(DEVICES_MAX);
             let devices = entries.filter_map(|entry| self.start(entry, node, &[]).ok());
             running.devices = devices.map(Arc::new).collect();
@@ -151,9 +162,13 @@ impl Devices {
         else {
             return;
         };
+        let is_unused = settings.generation == 0;
         // On a thread of its own, because writing can hang.
         let write = move || {
             let path = directory.join(KNOWN_FILE);
+            if is_unused && matches!(path.try_exists(), Ok(false)) {
+                return;
+            }
             let new = path.with_extension("new");
             let stored = std::fs::create_dir_all(&directory)
                 .and_then(|()| std::fs::write(&new, text))
@@ -167,27 +182,34 @@ impl Devices {
         }
     }
 
-    /// Starts and stops devices so that they match the settings, unless later settings are known, and returns them.
+    /// Starts and stops devices so that they match the settings of an unseal, unless later ones are known, and returns them.
     /// `start` is called only if they change. It returns this node's id and the cluster's checkpoints.
     ///
     /// # Errors
-    /// When `start` fails, or no required device could be started.
+    /// When `start` fails, a later unseal has begun, or no required device could be started.
     pub fn follow<E>(
         &self,
+        unseal: u64,
         settings: &Settings,
         start: impl FnOnce() -> Result<(NodeId, Vec<Checkpoint>), E>,
-    ) -> Result<Result<Active, Unrecorded>, E> {
+    ) -> Result<Result<ActiveDevices, Unrecorded>, E> {
         let current = |running: &Running| {
-            (running.generation >= settings.generation && !running.incomplete)
-                .then(|| Arc::clone(&running.devices))
+            if unseal < running.unseal {
+                return Some(Err(Unrecorded));
+            }
+            let is_known = unseal == running.unseal && running.generation >= settings.generation;
+            (is_known && !running.incomplete).then(|| Ok(Arc::clone(&running.devices)))
         };
         if let Some(devices) = current(&self.running.read()) {
-            return Ok(Ok(devices));
+            return Ok(devices);
         }
-        let (node, known) = start()?;
+        let (node, known) = match settings.devices[..] {
+            [] => (NodeId(0), Vec::new()),
+            _ => start()?,
+        };
         let mut running = self.running.write();
         if let Some(devices) = current(&running) {
-            return Ok(Ok(devices));
+            return Ok(devices);
         }
         let mut devices = Vec::new();
         running.incomplete = false;
@@ -206,7 +228,10 @@ impl Devices {
             }
         }
         self.remember(settings);
-        running.generation = settings.generation;
+        if unseal != running.unseal {
+            self.drain_removed(&running.devices, settings);
+        }
+        (running.unseal, running.generation) = (unseal, settings.generation);
         running.devices = devices.into();
         let required = |device: &Arc<Device>| device.entry.required;
         if running.incomplete && !running.devices.iter().any(required) {
@@ -215,7 +240,23 @@ impl Devices {
         Ok(Ok(Arc::clone(&running.devices)))
     }
 
+    /// No operator has disabled these devices, so an outage of their collectors must not end the delivery.
+    fn drain_removed(&self, before: &[Arc<Device>], settings: &Settings) {
+        for device in before {
+            let is_same = |entry: &Entry| entry.accessor == device.entry.accessor;
+            if device.state().waiting_bytes > 0 && !settings.devices.iter().any(is_same) {
+                tracing::warn!(
+                    device = device.entry.path,
+                    "removed audit device still has records to send"
+                );
+                self.draining.lock().push(Arc::clone(device));
+            }
+        }
+    }
+
     fn start(&self, entry: &Entry, node: NodeId, known: &[Checkpoint]) -> std::io::Result<Device> {
+        // The new device takes over the spool.
+        (self.draining.lock()).retain(|old| old.entry.accessor != entry.accessor);
         let directory =
             self.directories.own.clone().ok_or_else(|| {
                 std::io::Error::other("this node has no directory for audit devices")

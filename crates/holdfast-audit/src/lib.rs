@@ -55,7 +55,7 @@ pub use checkpoints::{newest, store_checkpoint};
 #[cfg(unix)]
 pub use device::{Device, DeviceState};
 #[cfg(unix)]
-pub use devices::{Devices, Unrecorded, write};
+pub use devices::{ActiveDevices, Devices, Unrecorded, write};
 pub use hasher::Hasher;
 #[cfg(unix)]
 pub use record::{Mount, Record, Subject};

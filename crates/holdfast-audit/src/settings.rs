@@ -26,7 +26,7 @@ const FILE_PATH_BYTES_MAX: usize = 1024;
 /// All settings, in one record: every request reads them.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Settings {
-    /// Increases with every change.
+    /// Increases with every change. A restore can lower it, so it is comparable only within one unseal.
     pub generation: u64,
     /// The devices.
     pub devices: Vec<Entry>,

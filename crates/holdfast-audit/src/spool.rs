@@ -82,7 +82,12 @@ impl Spool {
 
     /// The file has this length now.
     pub(crate) fn written(&self, length: u64) {
-        self.state.lock().written = length;
+        let mut state = self.state.lock();
+        state.written = length;
+        // The last known size must not hide these records.
+        let waiting = length.saturating_sub(state.sent);
+        self.waiting.store(waiting, Ordering::Relaxed);
+        drop(state);
         self.changed.notify_all();
     }
 

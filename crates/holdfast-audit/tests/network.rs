@@ -21,6 +21,14 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Starts one device.
 fn device(directory: &Path, kind: &str, options: &[(&str, &str)]) -> Arc<[Arc<Device>]> {
+    follow(
+        &Devices::new(Some(directory.to_owned())),
+        1,
+        &settings(kind, options),
+    )
+}
+
+fn settings(kind: &str, options: &[(&str, &str)]) -> Settings {
     let options = options.iter();
     let entry = Entry {
         path: kind.to_owned(),
@@ -32,13 +40,17 @@ fn device(directory: &Path, kind: &str, options: &[(&str, &str)]) -> Arc<[Arc<De
         accessor: format!("{kind}_1"),
         required: true,
     };
-    let settings = Settings {
+    Settings {
         generation: 1,
         devices: vec![entry],
         headers: Vec::new(),
-    };
-    let devices = Devices::new(Some(directory.to_owned()));
-    let started = devices.follow(&settings, || Ok::<_, Infallible>((NodeId(1), Vec::new())));
+    }
+}
+
+fn follow(devices: &Devices, unseal: u64, settings: &Settings) -> Arc<[Arc<Device>]> {
+    let started = devices.follow(unseal, settings, || {
+        Ok::<_, Infallible>((NodeId(1), Vec::new()))
+    });
     started.unwrap().unwrap()
 }
 
@@ -109,6 +121,24 @@ async fn records_of_an_outage_are_sent_afterwards() {
         seqs.push(line["seq"].as_u64().unwrap());
     }
     assert_eq!(seqs, (1..=50).collect::<Vec<u64>>());
+}
+
+#[tokio::test]
+async fn device_that_a_restore_removes_sends_its_spool() {
+    let (dir, address) = (tempfile::tempdir().unwrap(), holdfast_ports::free_address());
+    let devices = Devices::new(Some(dir.path().to_owned()));
+    let before = settings("socket", &[("address", &address.to_string())]);
+    record(&follow(&devices, 1, &before), 7).await;
+    assert!(follow(&devices, 2, &Settings::default()).is_empty());
+    let late = devices.follow(1, &before, || Err("an earlier unseal starts no device"));
+    assert!(late.unwrap().is_err());
+    assert!(devices.states()[0].waiting_bytes > 0);
+
+    let listener = TcpListener::bind(address).await.unwrap();
+    let (stream, _) = timeout(PATIENCE, listener.accept()).await.unwrap().unwrap();
+    let mut lines = BufReader::new(stream).lines();
+    let mut next = async || timeout(PATIENCE, lines.next_line()).await.unwrap().unwrap();
+    while !next().await.unwrap().contains("\"number\":7") {}
 }
 
 #[tokio::test]

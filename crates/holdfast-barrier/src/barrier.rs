@@ -18,6 +18,7 @@ use holdfast_machine::{Replica, StorageFault, SystemKey, Unavailable};
 use parking_lot::{Mutex, RwLock};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use tokio::sync::watch;
 
 /// Maximum number of attempts to begin a transaction while the keyring is being rotated.
 const VIEWS_MAX: usize = 8;
@@ -44,6 +45,8 @@ pub struct Barrier {
     replica: Arc<dyn Replica>,
     environment: Arc<dyn Environment>,
     open: RwLock<Option<Arc<OpenKeys>>>,
+    /// Counts the seals and unseals of this node.
+    pub(crate) seal_changes: watch::Sender<u64>,
     pub(crate) attempt: Mutex<Attempt>,
     pub(crate) approvals: Mutex<Approvals>,
     pub(crate) peers: Peers,
@@ -66,6 +69,7 @@ impl Barrier {
             replica,
             environment,
             open: RwLock::new(None),
+            seal_changes: watch::Sender::new(0),
             attempt: Mutex::new(Attempt::default()),
             approvals: Mutex::default(),
             peers,
@@ -273,7 +277,16 @@ impl Barrier {
     /// Changes the keys and tells the replica whether there are any; under one lock, so that the last report is right.
     pub(crate) fn change_keys<T>(&self, change: impl FnOnce(&mut Option<Arc<OpenKeys>>) -> T) -> T {
         let mut open = self.open.write();
+        let before = open.as_ref().map(|keys| keys.unseal.number());
         let changed = change(&mut open);
+        if before != open.as_ref().map(|keys| keys.unseal.number()) {
+            self.seal_changes.send_modify(|count| {
+                *count += 1;
+                if let Some(keys) = &*open {
+                    keys.unseal.number.get_or_init(|| *count);
+                }
+            });
+        }
         self.replica.set_unsealed(open.is_some());
         if open.is_none() {
             self.ceremonies.lock().clear();
@@ -285,6 +298,7 @@ impl Barrier {
     pub(crate) fn renew_keys(&self, renewed: OpenKeys) {
         self.change_keys(|open| {
             if let Some(keys) = open
+                && Arc::ptr_eq(&keys.unseal, &renewed.unseal)
                 && keys.epoch_written_at < renewed.epoch_written_at
             {
                 *keys = Arc::new(renewed);

@@ -54,6 +54,7 @@ pub mod testing;
 mod transcript;
 mod txn;
 mod unseal;
+mod unsealed;
 mod unshared;
 mod wraps;
 
@@ -88,4 +89,5 @@ pub use tally::Tally;
 pub use transcript::{Completed, Participant, Transcript, UNSEAL};
 pub use txn::{CommitError, Committed, Freshness, Txn, TxnError};
 pub use unseal::UnsealError;
+pub use unsealed::Unseal;
 pub use unshared::AssertedOnUse;

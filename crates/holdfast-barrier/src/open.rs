@@ -6,6 +6,7 @@ use crate::name_cache::NameCache;
 use crate::namespace::NamespaceKeys;
 use crate::pages::Directories;
 use crate::restored::LastRestore;
+use crate::unsealed::Unseal;
 use holdfast_crypto::Keyring;
 use holdfast_memory::SecretKey;
 use holdfast_types::ClusterId;
@@ -27,6 +28,7 @@ pub(crate) struct OpenKeys {
     pub(crate) epoch_written_at: u64,
     /// Set before the first transaction begins.
     pub(crate) last_restore: OnceLock<LastRestore>,
+    pub(crate) unseal: Arc<Unseal>,
 }
 
 impl OpenKeys {
@@ -49,6 +51,7 @@ impl OpenKeys {
             environment,
             epoch_written_at,
             last_restore: OnceLock::new(),
+            unseal: Arc::default(),
         }
     }
 }

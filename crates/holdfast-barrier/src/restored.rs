@@ -79,8 +79,6 @@ pub(crate) struct LastRestore {
     pub(crate) salt: Vec<u8>,
     /// When it was completed, milliseconds since the Unix epoch; 0 if there was none.
     pub(crate) at_ms: u64,
-    /// The log index at which it was completed; 0 if there was none.
-    index: u64,
     pub(crate) id: RestoreId,
     pub(crate) latest_stamp_ms: u64,
 }
@@ -93,10 +91,9 @@ impl OpenKeys {
         }
         let last = match Restored::of(view)? {
             None => LastRestore::default(),
-            Some((restored, index)) => LastRestore {
+            Some((restored, _)) => LastRestore {
                 salt: [&b"restored\0"[..], &restored.salt].concat(),
                 at_ms: restored.at_ms,
-                index,
                 id: restored.id,
                 latest_stamp_ms: restored.latest_stamp_ms.max(restored.at_ms),
             },
@@ -134,13 +131,6 @@ impl Txn {
     pub fn restore_id(&self) -> RestoreId {
         let last = self.keys.last_restore.get();
         last.map(|last| last.id).unwrap_or_default()
-    }
-
-    /// The log index at which the last restore was completed; 0 if there was none. What a task remembers of the state is
-    /// void once this has changed. A transaction that began before a restore cannot commit after it.
-    #[must_use]
-    pub fn restore_index(&self) -> u64 {
-        self.keys.last_restore.get().map_or(0, |last| last.index)
     }
 
     /// Whether a record came from a snapshot. If it can be used only once, it may have been used since. The index at which it

@@ -303,6 +303,7 @@ fn renew(
         environment: Arc::clone(&keys.environment),
         epoch_written_at: written_at,
         last_restore: OnceLock::new(),
+        unseal: Arc::clone(&keys.unseal),
     }))
 }
 

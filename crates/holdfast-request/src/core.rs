@@ -37,6 +37,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// One node above the barrier: it answers requests ([`Core::handle`]) and does background work.
+///
+/// Its fields outlive a restore. What is derived from the state belongs to a [`holdfast_barrier::Unseal`].
 pub struct Core {
     pub(crate) base: Base,
     pub(crate) accesses: Accesses,
@@ -44,16 +46,13 @@ pub struct Core {
     pub(crate) faults: Arc<FaultInjector>,
     pub(crate) feed: Arc<Feed>,
     pub(crate) in_flight: InFlight,
-    pub(crate) inventory: Inventory,
     pub(crate) is_drill_copy: bool,
     pub(crate) limiter: Limiter,
     pub(crate) log_streams: Arc<LogStreams>,
     pub(crate) observed: Observed,
     pub(crate) own_state: OwnState,
     pub(crate) peer_progress: PeerProgress,
-    pub(crate) probes: Probes,
     pub(crate) process: Option<Box<dyn Process>>,
-    pub(crate) read_times: ReadTimes,
     pub(crate) snapshots: Snapshots,
     /// Makes a span the child of the one that a `traceparent` header names.
     pub(crate) set_trace_parent: fn(&tracing::Span, &str),
@@ -83,16 +82,13 @@ impl Core {
             faults: FaultInjector::new(Arc::clone(&barrier)),
             feed: Feed::new(Arc::clone(&barrier), &kinds),
             in_flight: InFlight::default(),
-            inventory: Inventory::default(),
             is_drill_copy: false,
             limiter: Limiter::default(),
             log_streams: LogStreams::new(Arc::clone(&barrier)),
             observed: Observed::default(),
             own_state: OwnState::default(),
             peer_progress: PeerProgress::default(),
-            probes: Probes::default(),
             process: None,
-            read_times: ReadTimes::default(),
             snapshots: Snapshots::new(info.snapshot_directory.clone()),
             set_trace_parent: |_, _| {},
             base: Base::new(barrier, info, kinds),
@@ -293,7 +289,7 @@ impl Core {
 
     /// Expires tokens and leases, runs jobs, syncs secrets, and rotates the keyring.
     pub async fn run_leader(&self, leads: impl Fn() -> bool + Send + Sync) {
-        leader::run_leader(&self.base, &self.inventory, leads).await;
+        leader::run_leader(&self.base, leads).await;
     }
 
     /// Saves scheduled snapshots.
@@ -308,17 +304,20 @@ impl Core {
 
     /// Probes all nodes every minute, for the metrics.
     pub async fn run_probe(&self, leads: impl Fn() -> bool + Send + Sync) {
-        self.probes.run_probe(self.barrier(), leads).await;
+        let start = || Probes::run_probe(self.barrier(), &leads);
+        self.barrier().during_each_unseal(start).await;
     }
 
     /// Stores when secrets were last read.
     pub async fn run_read_times(&self) {
-        self.read_times.run_read_times(&self.base).await;
+        let start = || ReadTimes::run_read_times(&self.base);
+        self.barrier().during_each_unseal(start).await;
     }
 
     /// Detects anomalies in reads.
     pub async fn run_unusual_access(&self) {
-        self.accesses.run_unusual_access(&self.base).await;
+        let start = || self.accesses.run_unusual_access(&self.base);
+        self.barrier().during_each_unseal(start).await;
     }
 }
 
@@ -341,12 +340,13 @@ impl Core {
 
     /// Counts the secrets of all engines for the metrics.
     pub async fn count_secrets(&self) -> Result<(), Refusal> {
-        self.inventory.count_secrets(&self.base).await
+        let inventory = self.barrier().memory::<Inventory>();
+        inventory.count_secrets(&self.base).await
     }
 
     /// Stores the times of all reads since the last call.
     pub async fn write_read_times(&self) -> Result<(), Refusal> {
-        self.read_times.write_read_times(&self.base).await
+        ReadTimes::write_read_times(&self.base).await
     }
 
     /// Checks all reads since the last call for anomalies.

@@ -14,6 +14,7 @@ use crate::background::jobs;
 use crate::background::removal;
 use crate::base::Base;
 use crate::base::{migration, outbound};
+use crate::cluster::snapshots::restored;
 use crate::features::anomalies;
 use crate::features::lockout;
 use crate::seal::keyring;
@@ -112,29 +113,32 @@ impl Positions {
 
 /// Does the leader's background work while `leads` returns true. Never returns. If two nodes do the same work for a
 /// short time, their transactions conflict and only one takes effect.
-pub(crate) async fn run_leader(
-    base: &Base,
-    inventory: &Inventory,
-    leads: impl Fn() -> bool + Send + Sync,
-) {
+pub(crate) async fn run_leader(base: &Base, leads: impl Fn() -> bool + Send + Sync) {
+    let unsealed = || async {
+        futures::join!(
+            failures::supervise(base, "expiry", || run_due(base, &leads)),
+            failures::supervise(base, "keyring", || keyring::run_keyring(
+                &base.barrier,
+                &leads
+            )),
+            failures::supervise(base, "sync", || sync::run_sync(base, &leads)),
+            failures::supervise(base, "sweep", || stranded_leases::run_sweeps(base, &leads)),
+            failures::supervise(base, "restore", || restored::run_repairs(base, &leads)),
+            failures::supervise(base, "hourly", || run_hourly(base, &leads))
+        );
+    };
     futures::join!(
-        failures::supervise(base, "expiry", || run_due(base, &leads)),
-        failures::supervise(base, "keyring", || keyring::run_keyring(
-            &base.barrier,
-            &leads
-        )),
-        failures::supervise(base, "sync", || sync::run_sync(base, &leads)),
-        failures::supervise(base, "sweep", || stranded_leases::run_sweeps(base, &leads)),
-        failures::supervise(base, "counts", || vault::run_counts(base, &leads)),
-        failures::supervise(base, "hourly", || run_hourly(base, inventory, &leads))
+        base.barrier.during_each_unseal(unsealed),
+        failures::supervise(base, "counts", || vault::run_counts(base, &leads))
     );
 }
 
 /// Work that reads much and that nobody waits for.
-async fn run_hourly(base: &Base, inventory: &Inventory, leads: &(impl Fn() -> bool + Sync)) {
+async fn run_hourly(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
+    let inventory = base.barrier.memory::<Inventory>();
     let mut next = None;
     loop {
-        if !leads() || base.barrier.is_sealed() {
+        if !leads() {
             next = None;
             inventory.clear();
         } else if *next.get_or_insert_with(|| Instant::now() + HOURLY_AFTER) <= Instant::now() {
@@ -154,7 +158,7 @@ async fn run_due(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
     let mut positions = Positions::default();
     loop {
         let mut wait = IDLE_INTERVAL;
-        if leads() && !base.barrier.is_sealed() {
+        if leads() {
             let mut tasks = Vec::new();
             let done = collect_due(base, &running_tasks, &mut positions, &mut tasks);
             match done.await {

@@ -9,12 +9,9 @@ use holdfast_types::limits::TXN_ATTEMPTS_MAX;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// Time between writes.
 const INTERVAL: Duration = Duration::from_secs(5 * 60);
-/// Interval at which a node checks whether it was sealed. It then forgets the names of secrets.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of secrets whose last read time a node buffers between two writes. Reads of
 /// further secrets are not recorded.
 const SECRETS_MAX: usize = 10_000;
@@ -36,17 +33,11 @@ impl ReadTimes {
     }
 
     /// Writes the times of reads from time to time. Never returns.
-    pub(crate) async fn run_read_times(&self, base: &Base) {
-        let mut last = Instant::now();
+    pub(crate) async fn run_read_times(base: &Base) {
         loop {
-            tokio::time::sleep(CHECK_INTERVAL).await;
-            if base.barrier.is_sealed() {
-                self.0.lock().clear();
-            } else if last.elapsed() >= INTERVAL {
-                last = Instant::now();
-                if let Err(error) = self.write_read_times(base).await {
-                    tracing::warn!(%error, "cannot store all last read times");
-                }
+            tokio::time::sleep(INTERVAL).await;
+            if let Err(error) = Self::write_read_times(base).await {
+                tracing::warn!(%error, "cannot store all last read times");
             }
         }
     }
@@ -54,8 +45,8 @@ impl ReadTimes {
     /// Writes the times of all reads since the last call.
     ///
     /// Fails when some could not be written. They are not repeated.
-    pub(crate) async fn write_read_times(&self, base: &Base) -> Result<(), Refusal> {
-        let reads = std::mem::take(&mut *self.0.lock());
+    pub(crate) async fn write_read_times(base: &Base) -> Result<(), Refusal> {
+        let reads = std::mem::take(&mut *base.barrier.memory::<Self>().0.lock());
         let mut reads: Vec<SecretRead> = reads.into_values().collect();
         // A simulation must form the same transactions in every run.
         reads.sort_unstable_by(|one, other| one.time.cmp(&other.time));

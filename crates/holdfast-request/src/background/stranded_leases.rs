@@ -24,7 +24,7 @@ pub(super) async fn run_sweeps(base: &Base, leads: &(impl Fn() -> bool + Sync)) 
     let mut swept: Option<Instant> = None;
     loop {
         sleep(CHECK_INTERVAL).await;
-        if !leads() || base.barrier.is_sealed() {
+        if !leads() {
             swept = None;
         } else if swept.is_none_or(|at| at.elapsed() >= SWEEP_INTERVAL) {
             match sweep(base).await {

@@ -50,7 +50,7 @@ pub(crate) async fn run_sync(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
     let mut last: Option<Destination> = None;
     loop {
         let mut wait = INTERVAL;
-        if leads() && !base.barrier.is_sealed() && busy.len() < RUNNING_MAX {
+        if leads() && busy.len() < RUNNING_MAX {
             let started = Instant::now();
             match due_copies(&base.barrier).await {
                 Ok(due) => {

@@ -1,7 +1,7 @@
 //! What a node measures only for the metrics with Vault's names. `telemetry` exports them.
 
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -17,8 +17,6 @@ pub(crate) struct VaultMetrics {
     pub(crate) audit_requests: Mutex<Summary>,
     pub(crate) audit_responses: Mutex<Summary>,
     pub(crate) leadership_lost: Mutex<Summary>,
-    /// The leader's numbers of tokens and leases, by the metric's name and labels.
-    pub(crate) counts: Mutex<BTreeMap<(&'static str, String), u64>>,
 }
 
 /// The durations of one kind of work.

@@ -152,8 +152,6 @@ impl Core {
                     certificates: self.own_state.certificates(),
                     accesses: &self.accesses,
                     devices: &self.devices,
-                    probes: &self.probes,
-                    inventory: &self.inventory,
                     observed: &self.observed,
                 }))
             }

@@ -17,8 +17,8 @@ use crate::base::transactions::DEADLINE;
 use crate::core::Core;
 use crate::sys;
 use holdfast_audit::{
-    Checkpoint, Device, Entry, Hasher, Mount, PolicyResult, Record, Settings, Subject,
-    TokenDetails, newest, store_checkpoint, write,
+    ActiveDevices, Checkpoint, Device, Entry, Hasher, Mount, PolicyResult, Record, Settings,
+    Subject, TokenDetails, Unrecorded, newest, store_checkpoint, write,
 };
 use holdfast_barrier::{Barrier, CommitError, Freshness, Txn};
 use holdfast_contract::{Effect, Matched, Namespace, Operation, Refusal, Reply};
@@ -110,6 +110,9 @@ impl Core {
         trail.writes |= txn.has_writes();
         if trail.generation != seen.audit.generation {
             Box::pin(self.record_request(trail, txn, seen, when)).await?;
+        } else if trail.generation == 0 {
+            // Nothing was ever audited in this state, but devices from before a restore may still run.
+            let _none = self.follow_devices(txn, &seen.audit)?;
         } else if (trail.policy_result.as_ref()).is_some_and(|old| *old != seen.policy_result) {
             // The record of the response describes the last attempt, which may have lost a race to create.
             trail.policy_result = Some(seen.policy_result.clone());
@@ -124,6 +127,24 @@ impl Core {
         Ok(())
     }
 
+    fn follow_devices(
+        &self,
+        txn: &Txn,
+        settings: &Settings,
+    ) -> Result<Result<ActiveDevices, Unrecorded>, Refusal> {
+        self.devices.follow(txn.unseal().number(), settings, || {
+            if let Some(checkpoints) = self.devices.take_checkpoints() {
+                tokio::spawn(store_checkpoints(
+                    Arc::clone(&self.base.barrier),
+                    checkpoints,
+                ));
+            }
+            let node = self.barrier().replica().status().node;
+            // Not in the request's transaction, whose writes do not depend on this scan.
+            Ok((node, newest(&mut self.base.begin_local()?)?))
+        })
+    }
+
     async fn record_request(
         &self,
         trail: &mut Trail,
@@ -135,17 +156,7 @@ impl Core {
         trail.namespace = Arc::clone(&seen.namespace);
         trail.policy_result = Some(seen.policy_result.clone());
         trail.exempt = is_exempt(seen.request);
-        let node = || self.barrier().replica().status().node;
-        let devices = self.devices.follow(&seen.audit, || {
-            if let Some(checkpoints) = self.devices.take_checkpoints() {
-                tokio::spawn(store_checkpoints(
-                    Arc::clone(&self.base.barrier),
-                    checkpoints,
-                ));
-            }
-            // Not in the request's transaction, whose writes do not depend on this scan.
-            Ok::<_, Refusal>((node(), newest(&mut self.base.begin_local()?)?))
-        })?;
+        let devices = self.follow_devices(txn, &seen.audit)?;
         let started = Instant::now();
         let stored = match devices {
             Ok(devices) => {
@@ -262,6 +273,13 @@ impl Core {
             return;
         }
         trail.exempt = true;
+        // This can be the first request of an unseal, such as the one for a root token after a restore.
+        if let Ok(mut txn) = self.barrier().begin_local() {
+            let settings = Settings::load(&mut txn).map_err(Refusal::from);
+            if let Err(error) = settings.and_then(|settings| self.follow_devices(&txn, &settings)) {
+                tracing::error!(%error, "cannot read the audit settings");
+            }
+        }
         let mount = Mount {
             path: "sys/",
             kind: "system",

@@ -42,7 +42,7 @@ use audit::{Recorded, Trail};
 use evaluate::{Evaluated, Evaluation, Next, Seen, Stop, first_freshness};
 use freshness::{lookup_needs_linearizable, may_send};
 use holdfast_audit::Settings;
-use holdfast_barrier::{Contended, Freshness, Txn};
+use holdfast_barrier::{Contended, Freshness, Txn, Unseal};
 use holdfast_contract::{Incoming, Kind, MountEntry, NodeAction, Refusal, Reply, is_revocation};
 use holdfast_machine::Priority;
 use holdfast_types::{NamespaceId, hyphenated};
@@ -77,6 +77,8 @@ pub struct Answer {
 /// What is known about a request while it is processed.
 struct State {
     attempts: Attempts,
+    /// The unseal of its first transaction. Its audit records, lookups and progress are void in any other.
+    unseal: Option<Arc<Unseal>>,
     trail: Trail,
     disclosed: Disclosed,
     local_state: LocalState,
@@ -94,6 +96,16 @@ struct State {
     index: Option<u64>,
     is_local: bool,
     rate: Option<RateState>,
+}
+
+impl State {
+    fn check_unseal(&mut self, txn: &Txn) -> Result<(), Refusal> {
+        let first = self.unseal.get_or_insert_with(|| Arc::clone(txn.unseal()));
+        if !Arc::ptr_eq(first, txn.unseal()) {
+            return Err(Refusal::Sealed);
+        }
+        Ok(())
+    }
 }
 
 /// When the local state suffices for a request.
@@ -159,6 +171,7 @@ impl Core {
         let request = Request::from(incoming);
         let mut state = State {
             attempts: first_attempt(&request),
+            unseal: None,
             trail: Trail::new(&request_id),
             disclosed: Disclosed::default(),
             local_state: LocalState::Never,
@@ -177,8 +190,8 @@ impl Core {
         let result = self.run(&request, &mut state).await;
         state.attempts.end();
         let result = self.audit_response(state.trail, result).await;
-        if result.is_ok() {
-            steps::after_audit(self, state.disclosed);
+        if let (Ok(_), Some(unseal)) = (&result, &state.unseal) {
+            steps::after_audit(self, unseal, state.disclosed);
         }
         drop(listed);
         self.base.metrics.observe(&Counted {
@@ -264,6 +277,7 @@ impl Core {
     async fn step(&self, request: &Request, state: &mut State) -> Result<Outcome, Refusal> {
         let retry = |why| Ok(Outcome::Retry(why));
         let (mut txn, has_leader) = self.begin(state).await?;
+        state.check_unseal(&txn)?;
         let mut seen = Seen::new(request, Settings::load(&mut txn)?);
         let lookups = &mut state.attempts.lookups;
         let mut evaluation = Evaluation {

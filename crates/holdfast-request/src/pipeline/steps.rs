@@ -5,6 +5,7 @@ pub(super) use crate::features::anomalies::Access;
 pub(super) use crate::features::quotas::RateState;
 
 use super::evaluate::{Evaluated, Next, Seen};
+use crate::background::read_times::ReadTimes;
 use crate::base::request::{Request, authenticate};
 use crate::base::{Base, migration, outbound, suspension};
 use crate::core::Core;
@@ -13,7 +14,7 @@ use crate::features::{
     approvals, capabilities, disk_full, events, leases, lockout, login, wrapping,
 };
 use holdfast_access::{Acl, ControlGroup, tokens};
-use holdfast_barrier::Txn;
+use holdfast_barrier::{Txn, Unseal};
 use holdfast_contract::{
     Call, Context, FollowUp, Guard, Kind, Matched, Operation, Progress, Refusal, Reply, Route,
     SecretRead, mounts,
@@ -331,12 +332,12 @@ pub(super) struct Disclosed {
 }
 
 /// Records the reads of a response that was audited and will be sent.
-pub(super) fn after_audit(core: &Core, disclosed: Disclosed) {
+pub(super) fn after_audit(core: &Core, unseal: &Unseal, disclosed: Disclosed) {
     for read in disclosed.reads {
-        core.read_times.add(read);
+        unseal.memory::<ReadTimes>().add(read);
     }
     for access in disclosed.accesses {
-        core.accesses.add(access);
+        core.accesses.add(unseal, access);
     }
 }
 

@@ -65,19 +65,16 @@ impl Probes {
         );
     }
 
-    /// Probes the cluster every minute while `leads` returns true and this node is unsealed. Never returns.
-    pub(crate) async fn run_probe(
-        &self,
-        barrier: &Barrier,
-        leads: impl Fn() -> bool + Send + Sync,
-    ) {
+    /// Probes the cluster every minute while `leads` returns true. Never returns.
+    pub(crate) async fn run_probe(barrier: &Barrier, leads: impl Fn() -> bool + Send + Sync) {
+        let own = barrier.memory::<Self>();
         let mut due: Option<Instant> = None;
         let mut failing = false;
         loop {
             sleep(CHECK_EVERY).await;
-            if !leads() || barrier.is_sealed() {
+            if !leads() {
                 (due, failing) = (None, false);
-                *self.0.lock() = None;
+                *own.0.lock() = None;
                 continue;
             }
             if Instant::now() < *due.get_or_insert_with(|| Instant::now() + FIRST_AFTER) {
@@ -101,7 +98,7 @@ impl Probes {
             }
             failing = failed.is_some();
             let at_s = barrier.environment().wall_ms() / 1000;
-            *self.0.lock() = Some(Last { at_s, results });
+            *own.0.lock() = Some(Last { at_s, results });
         }
     }
 }

@@ -26,8 +26,6 @@ pub(crate) struct Sources<'a> {
     pub(crate) certificates: Certificates,
     pub(crate) accesses: &'a Accesses,
     pub(crate) devices: &'a Devices,
-    pub(crate) probes: &'a Probes,
-    pub(crate) inventory: &'a Inventory,
     pub(crate) observed: &'a Observed,
 }
 
@@ -43,8 +41,8 @@ pub(super) fn measure(sources: &Sources<'_>) -> Registry {
     secrets(&mut sheet, barrier, sources.accesses);
     stored(&mut sheet, barrier);
     audit(&mut sheet, sources.devices);
-    sources.probes.show(&mut sheet);
-    sources.inventory.show(&mut sheet);
+    barrier.memory::<Probes>().show(&mut sheet);
+    barrier.memory::<Inventory>().show(&mut sheet);
     sheet.0
 }
 

@@ -9,6 +9,7 @@ use holdfast_barrier::{Name, ScanGuard, Stored, Txn};
 use holdfast_contract::{Lease, Refusal, namespaces};
 use holdfast_machine::Role;
 use holdfast_types::{Class, NamespaceId};
+use parking_lot::Mutex;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
@@ -30,6 +31,13 @@ const IRREVOCABLE: &str = "expire_num_irrevocable_leases";
 /// Values by the metric's name and labels.
 type Gauges = BTreeMap<(&'static str, String), u64>;
 
+/// The leader's numbers of tokens and leases.
+#[derive(Default)]
+struct LeaderCounts {
+    gauges: Gauges,
+    next: Option<Instant>,
+}
+
 /// Converts OpenMetrics text to [`CONTENT_TYPE`], and appends the metrics.
 pub(super) fn append(text: &mut String, sources: &Sources<'_>, own: &VaultMetrics) -> fmt::Result {
     for line in text.clone().lines() {
@@ -38,7 +46,7 @@ pub(super) fn append(text: &mut String, sources: &Sources<'_>, own: &VaultMetric
         }
     }
     let mut previous = "";
-    for ((name, labels), value) in gauges(sources, own) {
+    for ((name, labels), value) in gauges(sources) {
         if std::mem::replace(&mut previous, name) != name {
             writeln!(text, "# TYPE vault_{name} gauge")?;
         }
@@ -80,8 +88,9 @@ fn cluster_label(base: &Base) -> String {
     format!("cluster={}", json!(name.unwrap_or_default()))
 }
 
-fn gauges(sources: &Sources<'_>, own: &VaultMetrics) -> Gauges {
-    let (base, mut all) = (sources.base, own.counts.lock().clone());
+fn gauges(sources: &Sources<'_>) -> Gauges {
+    let counts = sources.base.barrier.memory::<Mutex<LeaderCounts>>();
+    let (base, mut all) = (sources.base, counts.lock().gauges.clone());
     let mut set = |name, labels: &str, value: u64| all.insert((name, labels.to_owned()), value);
     let (status, label) = (base.barrier.replica().status(), cluster_label(base));
     let (cluster, leads) = (format!("{{{label}}}"), status.role == Role::Leader);
@@ -129,18 +138,19 @@ pub(crate) async fn run_counts(base: &Base, leads: &(impl Fn() -> bool + Sync)) 
     };
     let mut leading = None;
     loop {
+        let counts = base.barrier.memory::<Mutex<LeaderCounts>>();
         if leads() && !base.barrier.is_sealed() {
-            let (_, next) = leading.get_or_insert((Instant::now(), Instant::now()));
-            if *next <= Instant::now() {
-                *next = Instant::now() + COUNT_INTERVAL;
+            leading.get_or_insert_with(Instant::now);
+            if counts.lock().next.is_none_or(|next| next <= Instant::now()) {
+                counts.lock().next = Some(Instant::now() + COUNT_INTERVAL);
                 match count(base).await {
-                    Ok(counts) => *own.counts.lock() = counts,
+                    Ok(gauges) => counts.lock().gauges = gauges,
                     Err(error) => tracing::warn!(%error, "cannot count tokens and leases"),
                 }
             }
-        } else if let Some((since, _)) = leading.take() {
+        } else if let Some(since) = leading.take() {
             own.leadership_lost.lock().observe(since.elapsed(), false);
-            own.counts.lock().clear();
+            *counts.lock() = LeaderCounts::default();
         }
         sleep(Duration::from_secs(1)).await;
     }

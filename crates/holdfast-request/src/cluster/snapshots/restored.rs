@@ -10,6 +10,10 @@ use holdfast_lease::jobs::run_by;
 use holdfast_types::limits::LIST_KEYS_MAX;
 use holdfast_types::{Class, MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// Interval at which the leader checks whether a restore has left work.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// When all jobs were last made to run, milliseconds since the Unix epoch.
 #[derive(Serialize, Deserialize)]
@@ -23,6 +27,19 @@ impl Stored for Woken {
 
 fn name() -> Name {
     Name::new(NamespaceId::ROOT, Class::Config).with("jobs after a restore")
+}
+
+/// Does the work that follows a restore, while `leads` returns true. Never returns.
+pub(crate) async fn run_repairs(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        if !leads() {
+            continue;
+        }
+        if let Err(error) = run_jobs_after_restore(base).await {
+            tracing::warn!(%error, "cannot run jobs after a restore, will retry");
+        }
+    }
 }
 
 /// Makes all jobs run now, if a snapshot was restored since this was last done.

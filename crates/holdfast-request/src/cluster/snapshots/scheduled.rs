@@ -4,8 +4,8 @@
 
 use super::retention::Series;
 use super::schedule::{self, Saved, Schedule};
+use super::snapshot;
 use super::{blocking, files};
-use super::{restored, snapshot};
 use crate::base::Base;
 use crate::cluster::snapshots::Snapshots;
 use bytes::Bytes;
@@ -21,16 +21,13 @@ use tokio::sync::mpsc;
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Snapshots {
-    /// Saves scheduled snapshots while `leads` returns true, and runs all jobs after a restore. Never returns. If two nodes do
+    /// Saves scheduled snapshots while `leads` returns true. Never returns. If two nodes do
     /// so for a short time, both snapshots are complete.
     pub(crate) async fn run_snapshots(&self, base: &Base, leads: impl Fn() -> bool + Send) {
         loop {
             tokio::time::sleep(IDLE_INTERVAL).await;
             if !leads() || base.barrier.is_sealed() {
                 continue;
-            }
-            if let Err(error) = restored::run_jobs_after_restore(base).await {
-                tracing::warn!(%error, "cannot run jobs after a restore, will retry");
             }
             if let Err(error) = self.save_due(base).await {
                 tracing::warn!(%error, "scheduled snapshot failed, will retry");

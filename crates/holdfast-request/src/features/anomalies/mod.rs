@@ -21,7 +21,7 @@ pub(crate) use recent::Access;
 
 use crate::base::Base;
 use finding::Report;
-use holdfast_barrier::{Barrier, CommitError, Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Barrier, CommitError, Name, Stored, Txn, TxnError, Unseal};
 use holdfast_contract::{Refusal, mounts};
 use holdfast_types::{Class, NamespaceId};
 use profile::{Counts, Moment, forget_unused};
@@ -36,7 +36,7 @@ use tokio::time::{Instant, sleep, timeout};
 /// reads are skipped, and a metric counts them.
 const QUEUED_MAX: usize = 8192;
 const PAUSE: Duration = Duration::from_millis(100);
-/// Interval at which a node checks whether it was sealed. It then forgets the names of secrets.
+/// Interval at which a node without reads checks whether a comparison is due.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Time between two comparisons with what is usual.
 const COMPARE_EVERY: Duration = Duration::from_secs(10);
@@ -46,9 +46,14 @@ const COMPARED_AT_ONCE: usize = 100;
 const TRANSACTIONS_MAX: usize = 20;
 
 /// The reads of this node.
+#[derive(Default)]
 pub(crate) struct Accesses {
-    queue: mpsc::Sender<Access>,
     left_out: AtomicU64,
+}
+
+/// The reads of one unseal.
+struct AccessQueue {
+    queue: mpsc::Sender<Access>,
     state: Mutex<State>,
 }
 
@@ -57,7 +62,7 @@ struct State {
     recent: Recent,
 }
 
-impl Default for Accesses {
+impl Default for AccessQueue {
     fn default() -> Self {
         let (queue, receiver) = mpsc::channel(QUEUED_MAX);
         let state = State {
@@ -66,7 +71,6 @@ impl Default for Accesses {
         };
         Self {
             queue,
-            left_out: AtomicU64::new(0),
             state: Mutex::new(state),
         }
     }
@@ -74,8 +78,9 @@ impl Default for Accesses {
 
 impl Accesses {
     /// Notes that somebody has read a secret. Never waits.
-    pub(crate) fn add(&self, access: Access) {
-        if self.queue.try_send(access).is_err() {
+    pub(crate) fn add(&self, unseal: &Unseal, access: Access) {
+        let accesses = unseal.memory::<AccessQueue>();
+        if accesses.queue.try_send(access).is_err() {
             self.leave_out();
         }
     }
@@ -91,7 +96,7 @@ impl Accesses {
 
     /// Looks for unusual access. Never returns.
     pub(crate) async fn run_unusual_access(&self, base: &Base) {
-        let accesses = self;
+        let accesses = base.barrier.memory::<AccessQueue>();
         let mut state = accesses.state.lock().await;
         let mut compared = Instant::now();
         loop {
@@ -101,9 +106,7 @@ impl Accesses {
                 sleep(PAUSE).await;
             }
             self.empty_queue(&base.barrier, &mut state);
-            if base.barrier.is_sealed() {
-                state.recent = Recent::default();
-            } else if compared.elapsed() >= COMPARE_EVERY {
+            if compared.elapsed() >= COMPARE_EVERY {
                 match self.compare(base, &mut state).await {
                     // They wait until there is a leader.
                     Ok(()) | Err(Refusal::Unavailable(_)) => {}
@@ -120,7 +123,8 @@ impl Accesses {
     ///
     /// Fails when the results could not be stored.
     pub(crate) async fn compare_accesses(&self, base: &Base) -> Result<(), Refusal> {
-        let mut state = self.state.lock().await;
+        let accesses = base.barrier.memory::<AccessQueue>();
+        let mut state = accesses.state.lock().await;
         self.compare(base, &mut state).await
     }
 

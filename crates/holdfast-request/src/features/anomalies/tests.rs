@@ -33,6 +33,11 @@ fn access(mount: &Arc<MountEntry>, path: &str, name: &str) -> Access {
     Access::new((NamespaceId::ROOT, mount, &path), &caller(name), None)
 }
 
+fn add(core: &Core, access: Access) {
+    let unseal = core.barrier().current_unseal().unwrap();
+    core.accesses.add(&unseal, access);
+}
+
 async fn post(core: &Core, token: &str, path: &str, body: Json) -> Json {
     let Json::Object(body) = body else {
         panic!("a body is an object")
@@ -98,14 +103,14 @@ async fn flood_cannot_grow_the_stored_state() {
     let profiles = profile::profiles_of_mount(NamespaceId::ROOT, mount.id);
     for number in 0..250 {
         let path = format!("one/{number}");
-        core.accesses.add(access(&mount, &path, "web"));
+        add(&core, access(&mount, &path, "web"));
     }
     compare(&core).await.unwrap();
     assert_eq!(count(&profiles), 101, "a directory has a limit of its own");
     for round in 0..3 {
         for number in 0..4_000 {
             let path = format!("{round}-{number}/a");
-            core.accesses.add(access(&mount, &path, "web"));
+            add(&core, access(&mount, &path, "web"));
         }
         compare(&core).await.unwrap();
     }
@@ -114,7 +119,7 @@ async fn flood_cannot_grow_the_stored_state() {
 
     for number in 0..1_000 {
         let name = format!("caller-{number}");
-        core.accesses.add(access(&mount, "one/1", &name));
+        add(&core, access(&mount, "one/1", &name));
     }
     compare(&core).await.unwrap();
     assert_eq!(count(&findings(NamespaceId::ROOT)), FINDINGS_MAX);
@@ -131,7 +136,7 @@ async fn invented_names_hide_nobody() {
             let mut caller = caller(name);
             entity_id.clone_into(&mut caller.entity_id);
             let place = (NamespaceId::ROOT, &mount, &path);
-            core.accesses.add(Access::new(place, &caller, None));
+            add(&core, Access::new(place, &caller, None));
         }
         compare(&core).await.unwrap();
         let mut txn = core.barrier().begin_local().unwrap();
@@ -176,7 +181,7 @@ async fn flood_cannot_grow_memory() {
 
     // Nobody empties the queue.
     for _ in 0..100_000 {
-        core.accesses.add(access(&mount, "a", "web"));
+        add(&core, access(&mount, "a", "web"));
     }
     assert!(core.accesses.left_out() > 90_000);
 }

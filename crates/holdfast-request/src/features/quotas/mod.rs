@@ -374,6 +374,8 @@ struct Known {
     /// By the path of the namespace that they were set in.
     quotas: Arc<ByNamespace>,
     read: Option<Instant>,
+    /// The number of the unseal that they and the counters belong to.
+    unseal: u64,
 }
 
 type ByNamespace = BTreeMap<String, (NamespaceId, Arc<Quotas>)>;
@@ -465,7 +467,15 @@ impl Limiter {
     }
 
     fn quotas(&self, barrier: &Barrier) -> Arc<ByNamespace> {
+        let unseal = barrier.current_unseal().map_or(0, |unseal| unseal.number());
         let mut known = self.known.lock();
+        if unseal > known.unseal {
+            *known = Known {
+                unseal,
+                ..Known::default()
+            };
+            *self.counters.lock() = Counters::default();
+        }
         let thousands = u32::try_from(known.quotas.len() / 1000).unwrap_or(u32::MAX);
         let interval = REFRESH_INTERVAL.saturating_mul(thousands.saturating_add(1));
         let fresh = |read: Instant| read.elapsed() < interval;
@@ -478,7 +488,7 @@ impl Limiter {
         let found = read_quotas(barrier);
         let mut known = self.known.lock();
         // A sealed node keeps the quotas that it knows.
-        if let Some(found) = found {
+        if let Some(found) = found.filter(|_| unseal == known.unseal) {
             known.quotas = Arc::new(found);
         }
         Arc::clone(&known.quotas)

@@ -115,8 +115,8 @@ impl Progress {
 pub(crate) struct Walk {
     progress: Progress,
     unstored: u64,
-    /// [`Txn::restore_index`] of the state that `progress` describes.
-    restore_index: u64,
+    /// The number of the unseal whose state `progress` describes.
+    unseal: u64,
 }
 
 /// What to do after a step.
@@ -136,7 +136,7 @@ pub(crate) async fn run_keyring(barrier: &Barrier, leads: &(impl Fn() -> bool + 
     loop {
         let began = Instant::now();
         let mut then = Ok(Then::Rest);
-        if leads() && !barrier.is_sealed() {
+        if leads() {
             then = keyring_step(barrier, &mut walk).await;
         } else {
             walk = Walk::default();
@@ -147,7 +147,7 @@ pub(crate) async fn run_keyring(barrier: &Barrier, leads: &(impl Fn() -> bool + 
             Ok(Then::TryLater) => RETRY_INTERVAL,
             Err(error) => {
                 tracing::warn!(%error, "keyring maintenance failed, will retry");
-                // The state may have been replaced meanwhile.
+                // The step may have been committed.
                 walk = Walk::default();
                 IDLE_INTERVAL * 10
             }
@@ -169,9 +169,9 @@ async fn keyring_step(barrier: &Barrier, walk: &mut Walk) -> Result<Then, Refusa
     let begun = barrier.begin_local();
     let mut txn = begun.map_err(|why| Refusal::Unavailable(why.to_string()))?;
     // A restore brings back records of old terms, and the numbers of terms can then repeat.
-    if walk.restore_index != txn.restore_index() {
+    if walk.unseal != txn.unseal().number() {
         *walk = Walk {
-            restore_index: txn.restore_index(),
+            unseal: txn.unseal().number(),
             ..Walk::default()
         };
     }
