@@ -14,6 +14,7 @@ mod namespaces;
 mod node;
 mod plugins;
 mod read_times;
+mod restore_memory;
 mod restore_pause;
 mod retired_keys;
 pub(crate) mod snapshots;
