@@ -9,6 +9,7 @@
 //! EndedBefore         a time (8) ‖ the ID of a restore (8): all credentials from before it have ended
 //! ```
 //! - These rows are read only for credentials that are older than the last restore.
+//! - Snapshots omit them. So the records that they deny are deleted before one is saved: see [`Txn::denials_id`].
 //! - Writing one deletes some that are not needed any more, so there is no job for that.
 //! - A new cluster that is made from a snapshot does not know what was destroyed after it. Operators can then end all
 //!   credentials from before the restore.
@@ -112,6 +113,21 @@ impl Txn {
         let ended = row.and_then(|row| decode(&row.value));
         // It may have been created again since.
         Ok(ended.is_some_and(|(ended_ms, _)| created_ms <= ended_ms))
+    }
+
+    /// Changes whenever [`Txn::has_ended`] can become true for a stored record: with each restore, and with
+    /// [`Txn::end_restored_credentials`]. `None` if it is true for none.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn denials_id(&self) -> Result<Option<[u8; 32]>, TxnError> {
+        if self.keys.restore_salt().is_empty() {
+            return Ok(None);
+        }
+        let all_ended_at = self.view.written_at(&SystemKey::EndedBefore.to_bytes())?;
+        let prefix = SystemKey::ended_prefix();
+        let has_any = all_ended_at > 0 || !self.view.scan_keys(&prefix, &prefix, 1)?.is_empty();
+        Ok(has_any.then(|| self.token_hmac(format!("denials\0{all_ended_at}").as_bytes())))
     }
 
     /// Ends all credentials from before the last restore. Returns false if no snapshot was restored.

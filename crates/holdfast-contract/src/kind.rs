@@ -51,6 +51,8 @@ pub struct Kind {
     pub lockout: bool,
     /// For auth methods whose login requests do not contain the role's name: finds it, for quotas.
     pub login_role: Option<LoginRole>,
+    /// For kinds that call [`Txn::has_ended`]: the folder of their credentials, and what deletes one that has ended.
+    pub revived: Option<(&'static str, DeleteRevived)>,
     /// Periodic work of its mounts.
     pub jobs: &'static [Job],
     /// Lists the secrets of a mount that are changed regularly.
@@ -87,6 +89,7 @@ impl Kind {
             resume_login: None,
             lockout: true,
             login_role: None,
+            revived: None,
             jobs: &[],
             rotations: None,
             stored: None,
@@ -153,6 +156,13 @@ impl Kind {
         self
     }
 
+    /// Adds the deletion of destroyed credentials that a restore has brought back.
+    #[must_use]
+    pub const fn revived(mut self, folder: &'static str, delete: DeleteRevived) -> Self {
+        self.revived = Some((folder, delete));
+        self
+    }
+
     /// Adds jobs.
     #[must_use]
     pub const fn jobs(mut self, jobs: &'static [Job]) -> Self {
@@ -211,6 +221,9 @@ impl Kind {
 
 /// Lists the secrets of a mount that are changed regularly.
 pub type ListRotations = fn(&mut Context<'_>) -> Result<Vec<RotationStatus>, Refusal>;
+
+/// Deletes the credential at a path within its folder, if [`Txn::has_ended`] says so.
+pub type DeleteRevived = fn(&mut Context<'_>, &[String]) -> Result<(), Refusal>;
 
 /// A secret that is changed regularly. Times are milliseconds since the Unix epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]

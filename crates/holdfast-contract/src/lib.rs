@@ -39,8 +39,9 @@ pub use identity::{Alias, Group, Identity};
 pub use import::{Import, described};
 pub use inert::InertFields;
 pub use kind::{
-    Class, CreateSecret, Job, Kind, Kinds, LeaseHandlers, ListRotations, LoginRole, NextSecrets,
-    RenewLogin, Replacement, ResumeLogin, RotationStatus, SecretAge, StoredSecret, StoredSecrets,
+    Class, CreateSecret, DeleteRevived, Job, Kind, Kinds, LeaseHandlers, ListRotations, LoginRole,
+    NextSecrets, RenewLogin, Replacement, ResumeLogin, RotationStatus, SecretAge, StoredSecret,
+    StoredSecrets,
 };
 pub use lease::{Lease, LeaseState, NewLease};
 pub use login::{

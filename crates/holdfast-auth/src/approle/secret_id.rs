@@ -19,6 +19,7 @@ use zeroize::Zeroizing;
 
 /// Maximum size of an AppRole secret ID in bytes.
 pub(super) const SECRET_ID_BYTES_MAX: usize = 4096;
+pub(super) const FOLDER: &str = "secret";
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct SecretId {
@@ -85,7 +86,7 @@ pub(super) fn own_accessor(ctx: &Context<'_>, role_key: &str, secret_id: &str) -
 }
 
 fn names(ctx: &Context<'_>, role_key: &str) -> Name {
-    ctx.root().with("secret").with(role_key)
+    ctx.root().with(FOLDER).with(role_key)
 }
 
 /// The entry in the expiry index for a secret ID, or for all of a role.
@@ -121,6 +122,19 @@ pub(super) fn load(
         .txn
         .has_ended(&credential, found.after_restore, found.known_since_ms())?;
     Ok((!ended).then_some(found))
+}
+
+pub(super) fn delete_revived(ctx: &mut Context<'_>, path: &[String]) -> Result<(), Refusal> {
+    let [role_key, accessor] = path else {
+        return Err(TxnError::Corrupt("secret ID").into());
+    };
+    let name = names(ctx, role_key).with(accessor);
+    if let Some(stored) = ctx.txn.load::<SecretId>(&name)?
+        && load(ctx, role_key, accessor)?.is_none()
+    {
+        remove(ctx, role_key, accessor, &stored)?;
+    }
+    Ok(())
 }
 
 /// What identifies a secret ID after its record was deleted.

@@ -45,6 +45,7 @@ pub(crate) static DEVICE: Kind = Kind::new(
 )
 .renew_login(renew_login)
 .resume_login(resume_login)
+.revived(record::FOLDER, delete_revived)
 .without_lockout();
 
 /// Default TTL of an invitation code.
@@ -406,12 +407,7 @@ fn known(
     let name = presented.name().ok_or_else(refused)?;
     let device = load(ctx, name)?.ok_or_else(refused)?;
     let is_current = device.key == presented.key && device.expires_ms > ctx.now_ms();
-    let credential = credential(ctx, &device);
-    if !is_current
-        || ctx
-            .txn
-            .has_ended(&credential, device.after_restore, device.enrolled_ms)?
-    {
+    if !is_current || has_ended(ctx, &device)? {
         return Err(refused());
     }
     Ok((name.to_owned(), device))
@@ -492,11 +488,33 @@ fn revoke(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         ctx.txn
             .end_credential(&credential, device.enrolled_ms, device.expires_ms)?;
         tokens::revoke_user(ctx.txn, ctx.mount.id, name)?;
+    }
+    delete(ctx, name, &device)?;
+    Ok(Reply::none())
+}
+
+fn has_ended(ctx: &mut Context<'_>, device: &Device) -> Result<bool, Refusal> {
+    let (credential, txn) = (credential(ctx, device), &mut *ctx.txn);
+    Ok(txn.has_ended(&credential, device.after_restore, device.enrolled_ms)?)
+}
+
+fn delete_revived(ctx: &mut Context<'_>, path: &[String]) -> Result<(), Refusal> {
+    let name = path.concat();
+    if let Some(device) = load(ctx, &name)?
+        && !device.key.is_empty()
+        && has_ended(ctx, &device)?
+    {
+        delete(ctx, &name, &device)?;
+    }
+    Ok(())
+}
+
+fn delete(ctx: &mut Context<'_>, name: &str, device: &Device) -> Result<(), Refusal> {
+    if !device.key.is_empty() {
         let owner = key_owner(ctx, &device.key);
         ctx.txn.delete(&owner)?;
     }
     let (device, last) = (devices(ctx).with(name), last_login(ctx, name));
     ctx.txn.delete(&device)?;
-    ctx.txn.delete(&last)?;
-    Ok(Reply::none())
+    Ok(ctx.txn.delete(&last)?)
 }

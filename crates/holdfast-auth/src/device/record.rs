@@ -12,6 +12,7 @@ use std::sync::Arc;
 const NAME_BYTES_MAX: usize = 63;
 /// Maximum number of devices per list response with details. Longer lists contain only names.
 const DETAILED_MAX: usize = 500;
+pub(super) const FOLDER: &str = "device";
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Device {
@@ -69,7 +70,7 @@ pub(super) fn name_of(call: &Call) -> Result<&str, Refusal> {
 }
 
 pub(super) fn devices(ctx: &Context<'_>) -> Name {
-    ctx.root().with("device")
+    ctx.root().with(FOLDER)
 }
 
 pub(super) fn last_login(ctx: &Context<'_>, name: &str) -> Name {

@@ -126,7 +126,7 @@ impl Core {
             }
             NodeAction::SaveSnapshot => match fields.text("name") {
                 Some(schedule) => snapshots.send_saved(base, schedule).await,
-                None => snapshots.send_snapshot(base),
+                None => snapshots.send_snapshot(base).await,
             },
             NodeAction::RestoreSnapshot { force } => {
                 snapshots

@@ -6,6 +6,7 @@ pub(crate) mod loaded;
 pub(crate) mod restored;
 pub(crate) mod resume;
 mod retention;
+mod revived;
 pub(crate) mod routes;
 pub(crate) mod schedule;
 mod scheduled;
@@ -53,6 +54,7 @@ const OLD_STATES_MAX: usize = 5;
 const READ_TIME: Duration = Duration::from_secs(5);
 
 const SCHEDULES_PAUSED: &str = "snapshot schedules are paused after a restore; resume each with `holdfast operator snapshot schedule resume NAME`";
+const REVIVES: &str = "could revive destroyed secret IDs and devices in a new cluster, because their records could not be deleted";
 
 /// What limits and stores snapshots on this node.
 pub(crate) struct Snapshots {
@@ -86,9 +88,9 @@ impl Snapshots {
     }
 
     /// Sends a snapshot to the client.
-    pub(crate) fn send_snapshot(&self, base: &Base) -> Result<Reply, Refusal> {
+    pub(crate) async fn send_snapshot(&self, base: &Base) -> Result<Reply, Refusal> {
         let turn = self.turn_to_send()?;
-        let snapshot = snapshot(base)?;
+        let snapshot = snapshot(base).await?;
         let (sender, parts) = mpsc::channel(PARTS_WAITING);
         let runtime = Handle::current();
         tokio::task::spawn_blocking(move || {
@@ -131,6 +133,11 @@ impl Snapshots {
             Some(turn) => turn,
             None => restoring.acquire().await.map_err(|_| busy())?,
         };
+        // The old state becomes a snapshot too. It may be damaged, which must not prevent its replacement.
+        let swept = match restorer {
+            Restorer::Operator { .. } => revived::delete_all(base).await,
+            Restorer::Anyone => Ok(()),
+        };
         let index = base.barrier.replica().status().applied;
         let kept = directory.join(format!("{OLD_STATE}{index}.snapshot"));
         let path = kept.clone();
@@ -161,7 +168,10 @@ impl Snapshots {
             "outbound_paused": is_paused,
             "paused": paused(is_paused),
         }));
-        let reply = reply.warn(SCHEDULES_PAUSED);
+        let mut reply = reply.warn(SCHEDULES_PAUSED);
+        if let Err(why) = swept {
+            reply = reply.warn(format!("the file with the old state {REVIVES} ({why})"));
+        }
         Ok(if is_paused { reply.warn(PAUSED) } else { reply })
     }
 
@@ -224,7 +234,11 @@ fn paused(is_outbound_paused: bool) -> Vec<Json> {
 }
 
 /// The state as this node has applied it.
-pub(crate) fn snapshot(base: &Base) -> Result<SnapshotWriter, Refusal> {
+pub(crate) async fn snapshot(base: &Base) -> Result<SnapshotWriter, Refusal> {
+    revived::delete_all(base).await.map_err(|why| match why {
+        Refusal::Sealed => why,
+        why => Refusal::Unavailable(format!("a snapshot {REVIVES} ({why}); try again")),
+    })?;
     base.barrier.snapshot().map_err(|why| match why {
         BeginError::Storage(fault) => base.fault(&fault),
         BeginError::Sealed => Refusal::Sealed,

@@ -3,6 +3,7 @@
 //! The snapshot says when they run next, and what other systems contain. Both are outdated: the
 //! passwords of static roles, for example, may have been changed after it was saved.
 
+use super::revived;
 use crate::base::Base;
 use holdfast_barrier::{Name, Stored, Txn};
 use holdfast_contract::{Job, Refusal, mounts};
@@ -35,6 +36,9 @@ pub(crate) async fn run_repairs(base: &Base, leads: &(impl Fn() -> bool + Sync))
         tokio::time::sleep(CHECK_INTERVAL).await;
         if !leads() {
             continue;
+        }
+        if let Err(error) = revived::delete_all(base).await {
+            tracing::warn!(%error, "cannot delete destroyed credentials after a restore, will retry");
         }
         if let Err(error) = run_jobs_after_restore(base).await {
             tracing::warn!(%error, "cannot run jobs after a restore, will retry");

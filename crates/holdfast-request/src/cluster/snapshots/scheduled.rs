@@ -49,7 +49,7 @@ impl Snapshots {
         };
         let created_ms = schedule::load_status(&mut txn, &name)?.created_ms;
         drop(txn);
-        let snapshot = snapshot(base)?;
+        let snapshot = snapshot(base).await?;
         let series = Series::new(prefix, snapshot.header(), created_ms);
         let path = series.newest.clone();
         let start_ms = base.barrier.environment().wall_ms();

@@ -1,8 +1,10 @@
 //! Tests of AppRole on two nodes.
 
 use crate::fixture::{Node, TestCluster, Write, expect_not_found, expect_ok, expect_refusal};
+use crate::sys::snapshots;
 use bytes::Bytes;
 use holdfast_contract::{Refusal, Reply, Upload};
+use holdfast_machine::testing::MemoryReplica;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
@@ -272,6 +274,78 @@ pub(crate) async fn restore(cluster: &TestCluster, node: &Node, snapshot: Vec<u8
     drop(is_wanted);
     node.post("", "sys/unseal", json!({ "key": cluster.share }))
         .await;
+}
+
+/// A new cluster from a snapshot.
+pub(crate) async fn replacement(cluster: &TestCluster, snapshot: &[u8]) -> Node {
+    let dir = tempfile::tempdir().unwrap();
+    let node = snapshots::node(&Arc::new(MemoryReplica::new()), &dir);
+    expect_ok(snapshots::restore(&node, "", "10.0.0.1", snapshot, true).await);
+    node.post("", "sys/unseal", json!({ "key": cluster.share }))
+        .await;
+    node
+}
+
+pub(crate) async fn download(node: &Node, token: &str) -> Vec<u8> {
+    let reply = expect_ok(node.read(token, "sys/storage/raft/snapshot").await);
+    let (mut parts, mut file) = (reply.parts.unwrap(), Vec::new());
+    while let Some(part) = parts.recv().await {
+        file.extend(part);
+    }
+    file
+}
+
+pub(crate) const OPERATOR: &str =
+    r#"path "*" { capabilities = ["read", "update", "delete", "sudo"] }"#;
+
+#[tokio::test]
+async fn later_snapshots_keep_secret_ids_destroyed() {
+    let cluster = cluster_with_role(json!({ "token_policies": "ops" })).await;
+    cluster.policy(&cluster.node, "ops", OPERATOR).await;
+    let dir = tempfile::tempdir().unwrap();
+    let (node, id) = (cluster.node_in(&dir).await, role_id(&cluster).await);
+    let (kept, _) = secret_id(&cluster, json!({})).await;
+    let (destroyed, _) = secret_id(&cluster, json!({})).await;
+    let (used, _) = secret_id(&cluster, json!({ "num_uses": 1 })).await;
+    // More than one transaction examines, in a child namespace.
+    cluster.post("sys/namespaces/team", json!({})).await;
+    cluster
+        .post("team/sys/auth/approle", json!({ "type": "approle" }))
+        .await;
+    cluster
+        .post(&format!("team/{ROLE}"), json!({ "role_id": "r" }))
+        .await;
+    let logins = (0..210).map(|at| json!({ "role_id": "r", "secret_id": at.to_string() }));
+    for body in logins.clone() {
+        cluster
+            .post(&format!("team/{ROLE}/custom-secret-id"), body)
+            .await;
+    }
+    let first = snapshots::save(&node);
+    let body = json!({ "secret_id": destroyed });
+    cluster
+        .post(&format!("{ROLE}/secret-id/destroy"), body)
+        .await;
+    expect_ok(login(&node, &id, &used).await);
+    restore(&cluster, &node, first.clone()).await;
+
+    let auth = expect_ok(login(&node, &id, &kept).await).auth.unwrap();
+    let copy = replacement(&cluster, &download(&node, &auth.client_token).await).await;
+    for (secret, is_valid) in [(&kept, true), (&destroyed, false), (&used, false)] {
+        assert_eq!(login(&copy, &id, secret).await.is_ok(), is_valid);
+    }
+
+    let (token, end) = (&auth.client_token, "sys/storage/raft/snapshot-secret-ids");
+    expect_ok(node.delete(token, end).await);
+    node.0.restore_members("").await.unwrap();
+    let reply = expect_ok(snapshots::restore(&node, token, "10.0.0.1", &first, true).await);
+    let old_state = std::fs::read(reply.data.unwrap()["old_state"].as_str().unwrap());
+    let undone = replacement(&cluster, &old_state.unwrap()).await;
+    for body in logins {
+        expect_refusal(undone.write("", "team/auth/approle/login", body).await);
+    }
+    let body = json!({ "role_id": "r", "secret_id": "0" });
+    copy.post("", "team/auth/approle/login", body).await;
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! Tests of devices on two nodes. `holdfast device` with real connections is in the tests of whole systems.
 
-use crate::auth::approle::restore;
+use crate::auth::approle::{OPERATOR, download, replacement, restore};
 use crate::features::leases::{accounts, cluster_with_accounts};
 use crate::fixture::{
     Node, TestCluster, Write, expect_denied, expect_not_found, expect_ok, expect_refusal,
@@ -331,7 +331,9 @@ async fn restore_keeps_devices_revoked() {
     let node = cluster.node_in(&dir).await;
     let lost = enrolled(&cluster, json!({})).await;
     let kept = Shown::by(&KeyPair::generate().unwrap(), "kept");
-    let made = cluster.post("auth/device/invite/kept", json!({})).await;
+    cluster.policy(&node, "ops", OPERATOR).await;
+    let settings = json!({ "token_policies": "ops" });
+    let made = cluster.post("auth/device/invite/kept", settings).await;
     let code = made.data.unwrap()["code"].as_str().unwrap().to_owned();
     kept.enroll(&cluster.node, &code).await.unwrap();
     let parts = node.0.barrier().snapshot().unwrap();
@@ -341,6 +343,10 @@ async fn restore_keeps_devices_revoked() {
     restore(&cluster, &node, snapshot).await;
 
     expect_text(lost.log_in(&node).await, "it was revoked");
-    kept.log_in(&node).await.unwrap();
+    let token = kept.log_in(&node).await.unwrap();
     expect_text(kept.enroll(&node, &code).await, "code");
+
+    let copy = replacement(&cluster, &download(&node, &token).await).await;
+    expect_text(lost.log_in(&copy).await, "it was revoked");
+    kept.log_in(&copy).await.unwrap();
 }

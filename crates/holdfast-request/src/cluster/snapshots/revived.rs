@@ -1,0 +1,80 @@
+//! Deletes the records of destroyed credentials that a restore has brought back.
+//!
+//! Only system rows deny them, and snapshots omit those. The leader deletes the records soon after a restore, and a node
+//! that saves a snapshot first makes sure that this is done.
+
+use crate::base::Base;
+use holdfast_barrier::{Name, ScanGuard, TxnError};
+use holdfast_contract::{MountEntry, Refusal, mounts};
+use holdfast_types::{Class, NamespaceId};
+
+/// Number of credentials that one transaction examines.
+const AT_ONCE: usize = 200;
+
+/// The record with the [`holdfast_barrier::Txn::denials_id`] from the start of the last complete sweep.
+fn swept() -> Name {
+    Name::new(NamespaceId::ROOT, Class::Config).with("revived credentials")
+}
+
+/// Returns when the local state has no such record. It needs a quorum only if there may be one.
+pub(super) async fn delete_all(base: &Base) -> Result<(), Refusal> {
+    while let Some(id) = unswept(base)? {
+        for namespace in base.all_namespaces()? {
+            let all = match mounts::some(&mut base.begin_local()?, namespace, usize::MAX) {
+                Err(TxnError::NoNamespace) => continue,
+                all => all?,
+            };
+            for mount in &all {
+                Box::pin(delete_in(base, namespace, mount)).await?;
+            }
+        }
+        let done = base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+            Ok(txn.put(&swept(), id.to_vec().into())?)
+        });
+        Box::pin(done).await?;
+    }
+    Ok(())
+}
+
+fn unswept(base: &Base) -> Result<Option<[u8; 32]>, Refusal> {
+    let mut txn = base.begin_local()?;
+    let Some(id) = txn.denials_id()? else {
+        return Ok(None);
+    };
+    Ok(txn
+        .get(&swept())?
+        .is_none_or(|last| *last != id)
+        .then_some(id))
+}
+
+async fn delete_in(base: &Base, namespace: NamespaceId, mount: &MountEntry) -> Result<(), Refusal> {
+    let Some((folder, delete)) = mount.kind(&base.kinds).and_then(|kind| kind.revived) else {
+        return Ok(());
+    };
+    let mut next = Some(Vec::new());
+    while let Some(start) = next.take() {
+        base.until_committed(namespace, mount.id, |txn, lookups| {
+            next = None;
+            if !txn.has_namespace(namespace)? {
+                return Ok(());
+            }
+            let mut ctx = base.context(txn, lookups, namespace, mount);
+            let (below, mut cursor) = (ctx.root().with(folder), start.clone());
+            let guard = ScanGuard::Tolerated("a new credential does not predate the restore");
+            let paths = ctx.txn.next_below(&below, &mut cursor, AT_ONCE, guard)?;
+            for path in &paths {
+                match delete(&mut ctx, path) {
+                    // Nobody can log in with it, and it must not prevent a backup.
+                    Err(Refusal::Txn(error @ TxnError::Corrupt(_))) => {
+                        tracing::error!(mount = %mount.id, %error, "cannot read a credential");
+                    }
+                    done => done?,
+                }
+            }
+            next = (paths.len() == AT_ONCE).then_some(cursor);
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
