@@ -180,6 +180,9 @@ pub struct Lookups {
     pub may_share: bool,
     /// Keeps the lease until this step has followed the commit. Its revocation is then evaluated again.
     pub shared_step: Option<Box<crate::SharedStep>>,
+    /// What a job or the revocation of a lease could not do, although its transaction commits. They are logged, and shown in
+    /// `sys/jobs` or to the client that waits for the revocation.
+    pub warnings: Vec<String>,
     answered: Vec<Answered>,
     waiting: Option<Waiting>,
     /// See [`Self::pause`].

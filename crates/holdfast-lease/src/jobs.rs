@@ -100,6 +100,24 @@ pub fn run_by(
     }
 }
 
+/// Records that a request has failed at the work of a job, and makes the job due. Its next run replaces the error.
+///
+/// # Errors
+/// As [`load`].
+pub fn report_failure(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    mount: MountId,
+    job: &str,
+    error: &str,
+) -> Result<(), TxnError> {
+    let mut record = Arc::unwrap_or_clone(load(txn, namespace, mount, job)?.unwrap_or_default());
+    record.failures = record.failures.max(1);
+    error.clone_into(&mut record.error);
+    let now_ms = txn.now_ms();
+    store(txn, namespace, mount, job, record, now_ms)
+}
+
 /// Ends the jobs of a removed mount.
 ///
 /// # Errors

@@ -190,7 +190,7 @@ impl Named for Role {
             reply = reply.warn(format!("{field} is deprecated; use credential_type with policy_document, policy_arns or role_arns"));
         }
         role.check()?;
-        incomplete::allow(ctx, role.check_complete())?;
+        incomplete::allow_and_log(ctx, role.check_complete())?;
         // Nodes before format 4 would not limit the credentials by the groups.
         if role.kind != Type::User
             && !role.groups.is_empty()

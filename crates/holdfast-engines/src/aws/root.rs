@@ -210,7 +210,9 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
             return Err(Refusal::field(field, "cannot contain spaces"));
         }
     }
-    incomplete::allow(ctx, root.check_key())?;
+    if !root.uses_identity {
+        incomplete::allow_and_log(ctx, root.check_key())?;
+    }
     input::list(
         fields,
         "sts_fallback_endpoints",

@@ -164,7 +164,9 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     if fields.has("client_secret") || !CONFIG.exists(ctx)? {
         config.uses_identity = config.client_secret.is_empty() && cloud::offers_identity(ctx)?;
     }
-    incomplete::allow(ctx, config.check_complete())?;
+    if !config.uses_identity {
+        incomplete::allow_and_log(ctx, config.check_complete())?;
+    }
     input::text(fields, "environment", &mut config.environment)?;
     config.cloud()?;
     input::seconds(fields, "root_password_ttl", &mut config.root_ttl_s);

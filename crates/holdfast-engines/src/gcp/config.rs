@@ -133,7 +133,9 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
             }
         }
     }
-    incomplete::allow(ctx, config.key().map(drop))?;
+    if !config.uses_identity {
+        incomplete::allow_and_log(ctx, config.key().map(drop))?;
+    }
     let endpoint = config.endpoint.clone();
     input::address(fields, "endpoint", &mut config.endpoint)?;
     fields.check_moved(

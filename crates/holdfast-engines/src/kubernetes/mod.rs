@@ -175,7 +175,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         // The stored text was accepted before, and is refused when it is used.
         None => {}
     }
-    incomplete::allow(ctx, config.check_token())?;
+    incomplete::allow_and_log(ctx, config.check_token())?;
     CONFIG.store(ctx, &config)?;
     Ok(reply)
 }

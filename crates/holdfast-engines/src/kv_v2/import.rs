@@ -220,7 +220,11 @@ fn remove(ctx: &mut Context<'_>, key: &str) -> Result<(), Refusal> {
         ctx.txn.delete(&name)?;
     }
     crate::rotation::delete::<KvRotation>(ctx, path)?;
-    crate::sync::on_delete(ctx, path, false).map(drop)
+    let copies = crate::sync::on_delete(ctx, path, false)?.len();
+    if copies > 0 {
+        tracing::warn!(mount = %ctx.mount.id, copies, "migration removes a secret whose synced copies stay");
+    }
+    Ok(())
 }
 
 fn put_values(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {

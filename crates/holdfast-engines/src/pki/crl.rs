@@ -5,21 +5,25 @@
 //!
 //! A revocation commits with a mark, and its response waits until a build has deleted that mark. One build serves all marks in
 //! its view. After a crash between the two, the next build does that, at the latest in the mount's job.
+//!
+//! A list is complete or is not built. A failed build marks it as outdated: the job then retries it, and `sys/jobs` shows why.
 
 use super::authority::{self, Authority, Issuer, SIGN_CRL, signer_id};
 use super::config::{self, CrlConfig, seconds};
-use super::request_ms;
 use super::signing::{SigningKey, module_failure};
 use super::x509::{
     RawName, Signer, authority_key_id, encoded, extension, own_key_id, raw_subject, serial_number,
     time,
 };
+use super::{JOB, request_ms};
 use der::Sequence;
 use der::asn1::Uint;
 use holdfast_barrier::{Name, ScanGuard, Stored};
 use holdfast_contract::{Context, FollowUp, Refusal, Reply, SharedStep};
+use holdfast_lease::jobs;
 use holdfast_types::limits::{RECORD_PLAINTEXT_BYTES_MAX, TXN_BYTES_MAX};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use x509_cert::crl::RevokedCert;
 use x509_cert::ext::Extensions;
@@ -51,6 +55,10 @@ const DELTA_MARGIN_MS: u64 = 120_000;
 
 /// Maximum number of waiting revocations that one build of a CRL acknowledges.
 const PUBLISHED_AT_ONCE: usize = 1_000;
+/// Number of revocations that a scan reads at once.
+pub(super) const PAGE: usize = 1_000;
+
+const NO_PUBLISHER: &str = "no issuer here can sign the revocation list";
 
 /// The record of a revoked certificate. Its name is the signer and the serial number.
 #[derive(Clone, Serialize, Deserialize)]
@@ -89,6 +97,7 @@ impl Kind {
 struct Head {
     number: u64,
     built_ms: u64,
+    /// 0 if the list is outdated.
     next_ms: u64,
     parts: u32,
 }
@@ -165,7 +174,7 @@ fn unpublished(ctx: &Context<'_>, signer: &str) -> Name {
 }
 
 /// Makes sure that a revocation is in the CRL before the response. `is_new` says whether this transaction has recorded it.
-/// Without a reply that could wait, this transaction builds the CRL.
+/// Without a reply that could wait, this transaction builds the CRL, and its warning goes to the lookups.
 pub(super) fn include(
     ctx: &mut Context<'_>,
     signer: &str,
@@ -174,19 +183,22 @@ pub(super) fn include(
     reply: Option<&mut Reply>,
 ) -> Result<(), Refusal> {
     let pending = unpublished(ctx, signer).with(serial);
-    if !is_new && !ctx.txn.contains(&pending)? {
+    if !is_new && !ctx.txn.contains(&pending)? && is_outdated(ctx, signer)? != Some(true) {
         return Ok(());
     }
     match reply {
         Some(reply) if can_share_build(ctx, signer)? => {
-            if is_new {
+            if is_new || !ctx.txn.contains(&pending)? {
                 ctx.txn.put(&pending, Zeroizing::default())?;
             }
             let run = publish_pending;
             reply.follow_up = Some(FollowUp::Share(SharedStep { pending, run }));
         }
         Some(reply) => reply.warnings.extend(publish(ctx, signer)?),
-        None => drop(publish(ctx, signer)?),
+        None => {
+            let warning = publish(ctx, signer)?;
+            ctx.lookups.warnings.extend(warning);
+        }
     }
     Ok(())
 }
@@ -229,9 +241,12 @@ fn publish(ctx: &mut Context<'_>, signer: &str) -> Result<Option<String>, Refusa
     let mut publishers = publishers(&authority)?.into_iter();
     match publishers.find(|publisher| publisher.signer == signer) {
         Some(publisher) => build(ctx, Kind::Complete, &publisher),
-        None => Ok(Some(
-            "no issuer here can sign the revocation list".to_owned(),
-        )),
+        None => {
+            if is_outdated(ctx, signer)? == Some(false) {
+                report_outdated(ctx, signer, NO_PUBLISHER)?;
+            }
+            Ok(Some(NO_PUBLISHER.to_owned()))
+        }
     }
 }
 
@@ -254,28 +269,84 @@ pub(super) fn continue_after(
     }
 }
 
-/// The revocations of a signer, including the changes of this transaction, which scans do not see yet.
-fn revocations(ctx: &mut Context<'_>, signer: &str) -> Result<Vec<(String, Revoked)>, Refusal> {
+/// Adds the wanted revocations of a signer, including the changes of this transaction, which scans do not see yet. Stops
+/// early only when there are too many for a list.
+fn add_revocations(
+    ctx: &mut Context<'_>,
+    signer: &str,
+    is_wanted: impl Fn(&Revoked) -> bool,
+    entries: &mut BTreeMap<String, Revoked>,
+) -> Result<(), Refusal> {
     let below = revoked(ctx, signer);
     // A revocation writes the head or a mark, unless it leaves the CRL to the next build, as with `auto_rebuild`.
     let head = Kind::Complete.name(ctx, signer);
     let guard = ScanGuard::Row(&head);
-    let mut entries =
-        ctx.txn
-            .read_below::<Revoked>(&below, &mut Vec::new(), REVOKED_MAX + 1, guard)?;
     let written = ctx.txn.written_below(&below)?;
-    entries.retain(|(serial, _)| !written.contains(serial));
+    let (mut cursor, mut read) = (Vec::new(), PAGE);
+    while read == PAGE && entries.len() <= REVOKED_MAX {
+        let mut page = ctx.txn.read_below(&below, &mut cursor, PAGE, guard)?;
+        read = page.len();
+        page.retain(|(serial, found)| is_wanted(found) && !written.contains(serial));
+        entries.extend(page);
+    }
     for serial in written {
-        if let Some(found) = ctx.txn.load::<Revoked>(&below.clone().with(&serial))? {
-            entries.push((serial, Arc::unwrap_or_clone(found)));
+        let found = ctx.txn.load::<Revoked>(&below.clone().with(&serial))?;
+        if let Some(found) = found.filter(|found| is_wanted(found)) {
+            entries.insert(serial, Arc::unwrap_or_clone(found));
         }
     }
-    Ok(entries)
+    Ok(())
+}
+
+/// Whether a build has failed since the signer's last complete list; `None` if it has no list.
+fn is_outdated(ctx: &mut Context<'_>, signer: &str) -> Result<Option<bool>, Refusal> {
+    let name = Kind::Complete.name(ctx, signer);
+    Ok(ctx.txn.load::<Head>(&name)?.map(|head| head.next_ms == 0))
+}
+
+fn mark_outdated(ctx: &mut Context<'_>, signer: &str) -> Result<(), Refusal> {
+    let name = Kind::Complete.name(ctx, signer);
+    if let Some(head) = ctx.txn.load::<Head>(&name)?.filter(|head| head.next_ms > 0) {
+        ctx.txn.store(
+            &name,
+            &Head {
+                next_ms: 0,
+                ..*head
+            },
+        )?;
+    }
+    Ok(())
+}
+
+/// Tells operators too, because the client may not show warnings, as with ACME.
+fn report_outdated(ctx: &mut Context<'_>, signer: &str, error: &str) -> Result<(), Refusal> {
+    tracing::error!(mount = %ctx.mount.id, error, "cannot build a crl");
+    jobs::report_failure(ctx.txn, ctx.namespace, ctx.mount.id, JOB, error)?;
+    mark_outdated(ctx, signer)
+}
+
+/// [`try_build`] for all callers but the job, which learns from it when builds begin or cease to fail.
+fn build(
+    ctx: &mut Context<'_>,
+    kind: Kind,
+    publisher: &Publisher<'_>,
+) -> Result<Option<String>, Refusal> {
+    let was_outdated = is_outdated(ctx, &publisher.signer)? == Some(true);
+    let warning = try_build(ctx, kind, publisher)?;
+    match &warning {
+        Some(warning) if !was_outdated => report_outdated(ctx, &publisher.signer, warning)?,
+        None if was_outdated => {
+            let now_ms = ctx.now_ms();
+            jobs::run_by(ctx.txn, ctx.namespace, ctx.mount.id, JOB, now_ms)?;
+        }
+        _ => {}
+    }
+    Ok(warning)
 }
 
 /// Builds a list. Returns a warning if there are too many revocations for a list, or if the issuer's hardware security
 /// module cannot sign it now.
-fn build(
+fn try_build(
     ctx: &mut Context<'_>,
     kind: Kind,
     publisher: &Publisher<'_>,
@@ -289,15 +360,15 @@ fn build(
         (Kind::Delta, None) => return Ok(None),
         (Kind::Complete, _) => 0,
     };
-    let mut entries = Vec::new();
+    let mut entries = BTreeMap::new();
     if !config.crl.disable {
-        for signer in [&publisher.signer, DELETED_ISSUER] {
-            entries.extend(revocations(ctx, signer)?);
-        }
         let expired_s = EXPIRED_S.max(2 * seconds(&config.crl.expiry));
-        entries.retain(|(_, revoked)| {
+        let is_wanted = |revoked: &Revoked| {
             revoked.at_ms >= since_ms && revoked.not_after_s + expired_s > now_ms / 1000
-        });
+        };
+        for signer in [DELETED_ISSUER, &publisher.signer] {
+            add_revocations(ctx, signer, is_wanted, &mut entries)?;
+        }
     }
     let entries_max = config.crl_entries_max();
     if entries.len() > entries_max {
@@ -306,8 +377,6 @@ fn build(
         );
         return Ok(Some(text));
     }
-    entries.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
-    entries.dedup_by(|(a, _), (b, _)| a == b);
     let warning = write(ctx, kind, publisher, &entries)?;
     if kind == Kind::Delta || warning.is_some() {
         return Ok(warning);
@@ -316,7 +385,7 @@ fn build(
     ctx.txn
         .delete_below(&marks, PUBLISHED_AT_ONCE, ScanGuard::Repeated)?;
     // A verifier that follows a certificate's delta URL must find a list, also without `enable_delta`.
-    write(ctx, Kind::Delta, publisher, &[])
+    write(ctx, Kind::Delta, publisher, &BTreeMap::new())
 }
 
 /// Signs and stores a list. Returns a warning if the issuer's hardware security module cannot sign.
@@ -324,7 +393,7 @@ fn write(
     ctx: &mut Context<'_>,
     kind: Kind,
     publisher: &Publisher<'_>,
-    entries: &[(String, Revoked)],
+    entries: &BTreeMap<String, Revoked>,
 ) -> Result<Option<String>, Refusal> {
     let now_ms = request_ms(ctx);
     let name = kind.name(ctx, &publisher.signer);
@@ -341,7 +410,7 @@ fn write(
         next_ms: now_ms + seconds(&config::load(ctx)?.crl.expiry) * 1000,
         parts: 0,
     };
-    let entry = |(serial, revoked): &(String, Revoked)| {
+    let entry = |(serial, revoked): (&String, &Revoked)| {
         Ok(RevokedCert {
             serial_number: serial_number(serial)?,
             revocation_date: time(revoked.at_ms / 1000)?,
@@ -360,14 +429,6 @@ fn write(
         Ok(list) => list,
         Err(why) => {
             let why = module_failure(why)?;
-            if let (Kind::Complete, Some(old)) = (kind, old) {
-                // The job tries it again.
-                let due = Head {
-                    next_ms: 0,
-                    ..(*old).clone()
-                };
-                ctx.txn.store(&name, &due)?;
-            }
             return Ok(Some(format!("a revocation list was not updated: {why}")));
         }
     };
@@ -438,10 +499,19 @@ pub(super) fn sign(
 }
 
 /// Replaces one list that ends soon or lacks a revocation, or a delta list that is due. Returns whether it did.
+/// Warns about the lists that cannot be built.
 pub(super) fn maintain(ctx: &mut Context<'_>, crl: &CrlConfig) -> Result<bool, Refusal> {
     let authority = authority::load(ctx)?;
     let now_ms = ctx.now_ms();
-    for publisher in publishers(&authority)? {
+    let publishers = publishers(&authority)?;
+    for issuer in authority.issuers.iter().filter(|_| !crl.disable) {
+        let signer = signer_id(&issuer.parsed()?)?;
+        let can_sign = publishers.iter().any(|other| other.signer == signer);
+        if !can_sign && is_outdated(ctx, &signer)? == Some(true) {
+            warn_about(ctx, issuer, NO_PUBLISHER);
+        }
+    }
+    for publisher in publishers {
         let name = Kind::Complete.name(ctx, &publisher.signer);
         let end_ms = ctx.txn.load::<Head>(&name)?.map_or(0, |head| head.next_ms);
         let name = Kind::Delta.name(ctx, &publisher.signer);
@@ -449,17 +519,21 @@ pub(super) fn maintain(ctx: &mut Context<'_>, crl: &CrlConfig) -> Result<bool, R
         let delta_ms = built_ms + crl.delta_interval_s() * 1000;
         let marks = unpublished(ctx, &publisher.signer);
         let is_incomplete = ctx.txn.count_below(&marks, 1, ScanGuard::Repeated)? > 0;
-        let kind = if is_incomplete || end_ms <= now_ms + crl.grace_s() * 1000 {
-            Kind::Complete
-        } else if crl.enable_delta && delta_ms <= now_ms {
-            Kind::Delta
-        } else {
-            continue;
-        };
+        let is_due = is_incomplete || end_ms <= now_ms + crl.grace_s() * 1000;
+        let delta = (crl.enable_delta && delta_ms <= now_ms).then_some(Kind::Delta);
         // A list that cannot be built must not keep others from it.
-        if build(ctx, kind, &publisher)?.is_none() {
-            return Ok(true);
+        for kind in is_due.then_some(Kind::Complete).into_iter().chain(delta) {
+            let Some(warning) = try_build(ctx, kind, &publisher)? else {
+                return Ok(true);
+            };
+            mark_outdated(ctx, &publisher.signer)?;
+            warn_about(ctx, publisher.issuer, &warning);
         }
     }
     Ok(false)
+}
+
+fn warn_about(ctx: &mut Context<'_>, issuer: &Issuer, warning: &str) {
+    let text = format!("issuer {}: {warning}", issuer.id);
+    ctx.lookups.warnings.push(text);
 }

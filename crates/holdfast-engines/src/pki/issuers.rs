@@ -1,7 +1,7 @@
 //! Manages issuers.
 
 use super::authority::{
-    self, Authority, ISSUE, Issuer, IssuerSettings, READ, UNKNOWN_ISSUER, signer_id,
+    self, Authority, ISSUE, Issuer, IssuerSettings, READ, SIGN_CRL, UNKNOWN_ISSUER, signer_id,
 };
 use super::config::URL_FIELDS;
 use super::constraints::DISABLE_CHECKS;
@@ -277,10 +277,13 @@ fn change(ctx: &mut Context<'_>, call: &Call, keep: bool) -> Result<Reply, Refus
     }
     authority.connect()?;
     authority::store(ctx, &authority)?;
-    shown(
-        &authority,
-        authority.issuer(&issuer.id).ok_or(Refusal::NotFound)?,
-    )
+    let changed = authority.issuer(&issuer.id).ok_or(Refusal::NotFound)?;
+    let mut reply = shown(&authority, changed)?;
+    // Its CRL lacks what was revoked while it could not sign.
+    if changed.may(SIGN_CRL) && !issuer.may(SIGN_CRL) {
+        reply.warnings.extend(crl::rebuild_all(ctx)?);
+    }
+    Ok(reply)
 }
 
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

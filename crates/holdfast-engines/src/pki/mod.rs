@@ -73,11 +73,12 @@ pub(crate) static PKI: Kind = Kind::new(
 .leases(&revoke::LEASES)
 .imports(&[import::IMPORTS, acme::IMPORTS])
 .jobs(&[Job {
-    name: "maintain",
+    name: JOB,
     every: INTERVAL,
     run: maintain,
 }]);
 
+const JOB: &str = "maintain";
 /// Time between looks at what is due. Revocation lists are valid for much longer.
 const INTERVAL: Duration = Duration::from_secs(10 * 60);
 /// Time until the next part of unfinished work.

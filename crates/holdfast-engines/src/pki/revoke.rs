@@ -2,21 +2,25 @@
 
 use super::authority::{self, Authority, Issuer, is_issued_by, signer_id};
 use super::certify::{CERTIFICATES, Issued, store};
-use super::crl::{self, REVOKED_MAX, Revoked};
+use super::crl::{self, PAGE, Revoked};
 use super::csr::only_certificate;
 use super::issue::LeaseData;
 use super::x509::{Signed, encoded, not_after_s, serial_from, serial_of};
 use super::{keys, request_ms};
 use crate::support::fields::{secret, text};
-use crate::support::listing::{AFTER, LIMIT, page};
+use crate::support::listing::{AFTER, LIMIT, limit, page};
 use der::Decode;
 use holdfast_barrier::{FormatGate, ScanGuard};
 use holdfast_contract::{
     Call, Context, Field, FollowUp, Lease, LeaseHandlers, Method, Refusal, Reply, Route,
 };
+use holdfast_types::limits::LIST_KEYS_MAX;
 use holdfast_types::rfc3339_sortable;
 use serde_json::json;
+use std::collections::BTreeSet;
 use x509_cert::Certificate;
+
+const ALREADY_REVOKED: &str = "the certificate was already revoked";
 
 const SERIAL: Field = text("serial_number", "Serial number of the certificate.");
 const CERTIFICATE: Field = text(
@@ -212,7 +216,7 @@ pub(super) fn add(
     let serial = serial_of(certificate);
     let name = crl::revoked(ctx, signer).with(&serial);
     if let Some(known) = ctx.txn.load::<Revoked>(&name)? {
-        warn("the certificate was already revoked");
+        warn(ALREADY_REVOKED);
         crl::include(ctx, signer, &serial, false, reply)?;
         return Ok(known.at_ms);
     }
@@ -251,7 +255,10 @@ fn revoke_lease(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {
     if let Some(signer) = signer_of(ctx, &authority, &stored.der, &certificate)? {
         let mut reply = ctx.lookups.may_share.then(Reply::none);
         add(ctx, &signer, &stored.der, &certificate, reply.as_mut())?;
-        if let Some(FollowUp::Share(step)) = reply.and_then(|reply| reply.follow_up) {
+        let mut reply = reply.unwrap_or_else(Reply::none);
+        reply.warnings.retain(|text| text != ALREADY_REVOKED);
+        ctx.lookups.warnings.append(&mut reply.warnings);
+        if let Some(FollowUp::Share(step)) = reply.follow_up {
             ctx.lookups.shared_step = Some(Box::new(step));
         }
     }
@@ -260,13 +267,28 @@ fn revoke_lease(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {
 
 fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let below = ctx.root().with("revoked");
-    let mut cursor = Vec::new();
-    let found =
-        ctx.txn
-            .read_below::<Revoked>(&below, &mut cursor, REVOKED_MAX, ScanGuard::PointInTime)?;
-    let mut serials: Vec<String> = found.into_iter().map(|(serial, _)| serial).collect();
-    serials.sort_unstable();
-    Reply::keys(page(call, serials))
+    let after = call.fields.text("after").unwrap_or_default();
+    let (mut serials, mut cursor, mut read) = (BTreeSet::new(), Vec::new(), PAGE);
+    let mut is_partial = false;
+    while read == PAGE {
+        let paths = ctx
+            .txn
+            .next_below(&below, &mut cursor, PAGE, ScanGuard::PointInTime)?;
+        read = paths.len();
+        let found = paths.into_iter().filter_map(|mut path| path.pop());
+        serials.extend(found.filter(|serial| serial.as_str() > after));
+        while serials.len() > LIST_KEYS_MAX {
+            serials.pop_last();
+            is_partial = limit(call).is_none_or(|limit| limit > LIST_KEYS_MAX);
+        }
+    }
+    let mut reply = Reply::keys(page(call, serials.into_iter().collect()))?;
+    if is_partial {
+        reply = reply.warn(format!(
+            "only the first {LIST_KEYS_MAX} serial numbers are listed; continue with `after`"
+        ));
+    }
+    Ok(reply)
 }
 
 fn rotate(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {

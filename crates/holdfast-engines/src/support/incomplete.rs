@@ -23,6 +23,17 @@ pub(crate) fn allow(
     }
 }
 
+/// Like [`allow`], where Vault's clients expect a response without content. The warning goes to the log.
+pub(crate) fn allow_and_log(
+    ctx: &Context<'_>,
+    checked: Result<(), Refusal>,
+) -> Result<(), Refusal> {
+    if let Some(warning) = allow(ctx, checked)? {
+        tracing::warn!(mount = %ctx.mount.id, warning, "settings are incomplete");
+    }
+    Ok(())
+}
+
 /// Refuses a `username_template` that cannot be evaluated, and warns if [`unique_name`] may refuse
 /// its names.
 pub(crate) fn check_template(ctx: &Context<'_>, text: &str) -> Result<Option<String>, Refusal> {

@@ -8,7 +8,7 @@ use crate::background::jobs;
 use crate::base::Base;
 use crate::base::metrics::Background;
 use crate::features::leases;
-use futures::FutureExt as _;
+use futures::{FutureExt as _, TryFutureExt as _};
 use holdfast_barrier::{CommitError, Txn};
 use holdfast_contract::{Refusal, mounts};
 use holdfast_engines::sync::{self, Due};
@@ -54,7 +54,8 @@ pub(crate) async fn revoke_or_park(
     namespace: NamespaceId,
     id: &LeaseId,
 ) -> Result<(), Refusal> {
-    let work = leases::revoke_lease(base, &base.own_client, namespace, id);
+    // The revocation logs its warnings.
+    let work = leases::revoke_lease(base, &base.own_client, namespace, id).map_ok(drop);
     let park = |txn: &mut Txn, why: &Refusal| {
         let lease = holdfast_lease::leases::load(txn, namespace, id)?;
         let due_ms = lease.and_then(|lease| lease.due_ms);

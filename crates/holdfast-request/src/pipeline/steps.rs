@@ -21,6 +21,7 @@ use holdfast_contract::{
 };
 use holdfast_identity::Codes;
 use holdfast_types::{CanonPath, NamespaceId};
+use std::collections::BTreeSet;
 
 /// Applies rate limit quotas, before the request costs a transaction.
 pub(super) fn before_routing(
@@ -254,6 +255,7 @@ pub(super) fn has_invalid_token(txn: &mut Txn, seen: &Seen<'_>) -> Result<bool, 
 #[derive(Default)]
 pub(super) struct Totals {
     sum: usize,
+    warnings: BTreeSet<String>,
     failure: Option<Refusal>,
 }
 
@@ -286,6 +288,7 @@ pub(super) async fn after_commit(
                 &request.client,
                 namespace.id,
                 revoked,
+                &mut totals.warnings,
             ))
             .await
             .err();
@@ -319,8 +322,13 @@ pub(super) async fn after_commit(
         data.insert(name.to_owned(), totals.sum.into());
     }
     if reply.again {
+        totals.warnings.extend(reply.warnings);
         return Ok(Then::NextPart(reply.progress));
     }
+    totals
+        .warnings
+        .retain(|text| !reply.warnings.contains(text));
+    reply.warnings.extend(std::mem::take(&mut totals.warnings));
     totals.failure.take().map_or(Ok(Then::Respond(reply)), Err)
 }
 

@@ -306,7 +306,12 @@ pub(super) fn list_eab(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refu
             details.insert(id.clone(), detail);
         }
     }
-    Ok(Reply::keys(ids)?.with("key_info", details))
+    let is_partial = details.len() < ids.len();
+    let mut reply = Reply::keys(ids)?.with("key_info", details);
+    if is_partial {
+        reply = reply.warn("key_info covers only the first keys; continue with `after`");
+    }
+    Ok(reply)
 }
 
 pub(super) fn delete_eab(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

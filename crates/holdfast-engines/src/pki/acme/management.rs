@@ -10,8 +10,8 @@ use holdfast_contract::{Call, Context, Method, Refusal, Reply, Route};
 use holdfast_types::rfc3339;
 use serde_json::json;
 
-/// Maximum number of a mount's ACME orders that are searched for those of one account.
-const SEARCHED_ORDERS_MAX: usize = 100_000;
+/// Number of orders that a scan reads at once.
+const PAGE: usize = 1_000;
 
 pub(super) const LIST: Route = Route::new(
     "acme/mgmt/account/keyid",
@@ -71,24 +71,17 @@ fn shown(account: &Account) -> Reply {
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let account = account::load(ctx, call.param("keyid"))?.ok_or(Refusal::NotFound)?;
     let below = records(ctx, "order");
-    let all = ctx.txn.read_below::<Order>(
-        &below,
-        &mut Vec::new(),
-        SEARCHED_ORDERS_MAX,
-        ScanGuard::PointInTime,
-    )?;
-    let mut orders = Vec::new();
-    for (_, order) in all.iter().filter(|(_, order)| order.account == account.id) {
-        orders.push(order.summary(ctx)?);
+    let (mut orders, mut cursor, mut read) = (Vec::new(), Vec::new(), PAGE);
+    while read == PAGE {
+        let page =
+            ctx.txn
+                .read_below::<Order>(&below, &mut cursor, PAGE, ScanGuard::PointInTime)?;
+        read = page.len();
+        for (_, order) in page.iter().filter(|(_, order)| order.account == account.id) {
+            orders.push(order.summary(ctx)?);
+        }
     }
-    let reply = shown(&account).with("orders", orders);
-    Ok(if all.len() == SEARCHED_ORDERS_MAX {
-        reply.warn(format!(
-            "only {SEARCHED_ORDERS_MAX} of the mount's orders were searched"
-        ))
-    } else {
-        reply
-    })
+    Ok(shown(&account).with("orders", orders))
 }
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

@@ -3,6 +3,7 @@
 pub(crate) mod routes;
 
 use crate::base::Base;
+use crate::base::metrics::Background;
 use holdfast_barrier::{Txn, TxnError};
 use holdfast_contract::{Kind, Refusal, mounts};
 use holdfast_lease::jobs::{self, JobRecord};
@@ -80,13 +81,17 @@ pub(crate) fn park(
 }
 
 /// Runs a job that is due and schedules its next run. After an error it is still due: see [`park`].
+/// A run with warnings commits and keeps its schedule, but counts as failed.
 pub(crate) async fn run_job(
     base: &Base,
     namespace: NamespaceId,
     mount: MountId,
     name: &str,
 ) -> Result<(), Refusal> {
+    let mut error = String::new();
     base.until_committed(namespace, mount, |txn, lookups| {
+        error.clear();
+        lookups.warnings.clear();
         let record = jobs::load(txn, namespace, mount, name)?;
         let Some(record) = record.filter(|record| record.due_ms <= txn.now_ms()) else {
             return Ok(());
@@ -102,12 +107,20 @@ pub(crate) async fn run_job(
             Refusal::Invalid(text.to_owned())
         })?;
         let next = (job.run)(&mut base.context(txn, lookups, namespace, &entry))?;
+        error.extend(lookups.warnings.join("; ").chars().take(ERROR_CHARS_MAX));
+        let failures = record.failures.saturating_add(1);
         let record = JobRecord {
             due_ms: record.due_ms,
-            ..JobRecord::default()
+            failures: if error.is_empty() { 0 } else { failures },
+            error: error.clone(),
         };
         let wait = next.unwrap_or(job.every);
         Ok(schedule(txn, namespace, mount, name, record, wait)?)
     })
-    .await
+    .await?;
+    if !error.is_empty() {
+        base.metrics.background_failure(Background::Job);
+        tracing::warn!(job = name, %mount, error, "background job is incomplete, will retry");
+    }
+    Ok(())
 }

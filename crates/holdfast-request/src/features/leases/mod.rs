@@ -31,6 +31,7 @@ use holdfast_contract::{
 use holdfast_lease::{LeaseId, leases};
 use holdfast_machine::Priority;
 use holdfast_types::{CanonPath, MountId, NamespaceId};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Delay in milliseconds before the secret of a pending lease is removed a second time.
@@ -195,13 +196,14 @@ pub(crate) async fn revoke_now(
     client: &Client,
     namespace: NamespaceId,
     ended: Vec<(MountId, String)>,
+    warnings: &mut BTreeSet<String>,
 ) -> Result<(), Refusal> {
     for (mount, path) in ended {
         match revoke_lease(base, client, namespace, &LeaseId { mount, path }).await {
             Err(Refusal::Upstream(why)) => {
                 return Err(not_removed(base, namespace, mount, &why).await);
             }
-            done => done?,
+            done => warnings.extend(done?),
         }
     }
     Ok(())
@@ -227,7 +229,9 @@ pub(crate) async fn revoke_by_id(
     })
     .await?;
     match ended {
-        Some(id) => revoke_lease(base, &base.own_client, namespace, &id).await,
+        Some(id) => revoke_lease(base, &base.own_client, namespace, &id)
+            .await
+            .map(drop),
         None => Ok(()),
     }
 }
@@ -264,18 +268,24 @@ async fn left_by_removed(
 }
 
 /// Removes the secret of a revoked lease, then deletes the lease. A failure is stored, and the leader retries
-/// later.
+/// later. Logs and returns the warnings of the engine.
 pub(crate) async fn revoke_lease(
     base: &Base,
     client: &Client,
     namespace: NamespaceId,
     id: &LeaseId,
-) -> Result<(), Refusal> {
-    if let Some(step) = commit_revocation(base, client, namespace, id, true).await? {
-        Box::pin(base.run_shared_step(namespace, id.mount, *step)).await?;
-        commit_revocation(base, client, namespace, id, false).await?;
+) -> Result<Vec<String>, Refusal> {
+    let (step, mut warnings) = commit_revocation(base, client, namespace, id, true).await?;
+    if let Some(step) = step {
+        warnings.extend(Box::pin(base.run_shared_step(namespace, id.mount, *step)).await?);
+        let (_, more) = commit_revocation(base, client, namespace, id, false).await?;
+        warnings.extend(more);
     }
-    Ok(())
+    warnings.dedup();
+    for warning in &warnings {
+        tracing::warn!(mount = %id.mount, warning, "lease revoked with a warning");
+    }
+    Ok(warnings)
 }
 
 async fn commit_revocation(
@@ -284,15 +294,17 @@ async fn commit_revocation(
     namespace: NamespaceId,
     id: &LeaseId,
     may_share: bool,
-) -> Result<Option<Box<SharedStep>>, Refusal> {
+) -> Result<(Option<Box<SharedStep>>, Vec<String>), Refusal> {
     let mut failure = None;
     let mut revocation = None;
     let mut step = None;
+    let mut warnings = Vec::new();
     let revoke = |txn: &mut Txn, lookups: &mut Lookups| {
         failure = None;
         revocation = ended_since(txn, namespace, id)?.map(Revocation::Done);
         let revoked = try_revoke(base, txn, lookups, namespace, id);
         step = lookups.shared_step.take();
+        warnings = std::mem::take(&mut lookups.warnings);
         // Sharing takes two more commits, so the first evaluation does without.
         lookups.may_share = may_share;
         match revoked {
@@ -313,7 +325,7 @@ async fn commit_revocation(
         base.metrics.revocation(revocation);
     }
     match failure {
-        None => Ok(step),
+        None => Ok((step, warnings)),
         Some(why) => Err(Refusal::Upstream(why.to_string())),
     }
 }

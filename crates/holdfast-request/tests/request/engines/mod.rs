@@ -20,6 +20,7 @@ mod ldap;
 mod managed_keys;
 mod pem_bundles;
 pub(crate) mod pki;
+mod pki_crl;
 mod pki_fields;
 pub(crate) mod pki_vault;
 mod rabbitmq;
