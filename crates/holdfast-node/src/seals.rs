@@ -82,6 +82,17 @@ impl SealProvider for Provider {
         })
     }
 
+    fn check_key<'a>(
+        &'a self,
+        cluster: ClusterId,
+        encrypted: &'a [u8],
+    ) -> BoxFuture<'a, Result<(), ProviderError>> {
+        Box::pin(async move {
+            let cluster = cluster.to_string();
+            self.0.check_key(&cluster, encrypted).await.map_err(failed)
+        })
+    }
+
     fn renew(&self) -> BoxFuture<'_, Result<(), ProviderError>> {
         Box::pin(async move { self.0.renew().await.map_err(failed) })
     }

@@ -38,6 +38,7 @@ mod hvac;
 mod import;
 mod incident;
 mod key_files;
+mod kms_keys;
 mod kubernetes;
 mod kv_transfer;
 mod lifecycle;

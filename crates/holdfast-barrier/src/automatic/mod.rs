@@ -106,6 +106,15 @@ pub trait SealProvider: Send + Sync {
         Box::pin(std::future::ready(Ok(false)))
     }
 
+    /// Fails if the system decrypts this ciphertext with another key than the configured one.
+    fn check_key<'a>(
+        &'a self,
+        _cluster: ClusterId,
+        _encrypted: &'a [u8],
+    ) -> BoxFuture<'a, Result<(), ProviderError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
     /// Renews the credentials for the system. Called every few minutes while the node is unsealed.
     fn renew(&self) -> BoxFuture<'_, Result<(), ProviderError>> {
         Box::pin(std::future::ready(Ok(())))
@@ -240,6 +249,7 @@ impl Barrier {
                 checked_at = None;
                 self.unseal_automatically().await
             } else {
+                let stored = self.encrypted_seal_keys();
                 if checked_at.is_none_or(|at| at.elapsed() >= CHECK_PERIOD) {
                     checked_at = Some(Instant::now());
                     self.check_seals().await;
@@ -248,6 +258,9 @@ impl Barrier {
                 let keys = self.open_keys().map(|keys| keys.epoch_written_at);
                 if std::mem::replace(&mut renewed_with, keys) != keys {
                     self.renew_seals(LIFT_TIME).await;
+                    if self.encrypted_seal_keys() != stored {
+                        self.check_seals().await;
+                    }
                 }
                 self.lift_manual_seal().await.map(|()| true)
             };
@@ -261,6 +274,12 @@ impl Barrier {
             };
             tokio::time::sleep(wait).await;
         }
+    }
+
+    /// `None` also after a storage fault, which the caller's next step reports.
+    fn encrypted_seal_keys(&self) -> Option<Vec<Vec<u8>>> {
+        let seals = self.config().ok()??.automatic.into_iter();
+        Some(seals.map(|seal| seal.encrypted_seal_key).collect())
     }
 
     /// Asks the systems, if this node may unseal itself. Returns false if it asked and all have failed.
@@ -301,8 +320,9 @@ impl Barrier {
         Ok(SealConfig::of(&*view)?.filter(|config| config.automatic.iter().any(known)))
     }
 
-    /// Asks all systems at once that both the cluster and this node know.
-    pub(crate) fn ask_seals(&self, config: &SealConfig, renew: bool) -> Answers {
+    /// Asks all systems at once that both the cluster and this node know. A check also renews the credentials, and
+    /// accepts only the configured key.
+    pub(crate) fn ask_seals(&self, config: &SealConfig, is_check: bool) -> Answers {
         let mut answers = Answers::new();
         let cluster = config.cluster;
         for provider in self.automatic.providers() {
@@ -314,10 +334,14 @@ impl Barrier {
             let provider = Arc::clone(provider);
             answers.spawn(async move {
                 let key = answer(async {
-                    if renew {
+                    if is_check {
                         provider.renew().await?;
                     }
-                    provider.decrypt(cluster, &encrypted).await
+                    let key = provider.decrypt(cluster, &encrypted).await?;
+                    if is_check {
+                        provider.check_key(cluster, &encrypted).await?;
+                    }
+                    Ok(key)
                 });
                 (name, key.await)
             });

@@ -56,7 +56,7 @@ impl AwsKms {
         cluster: &str,
         encrypted: &[u8],
     ) -> Result<Zeroizing<Vec<u8>>, Error> {
-        // KMS knows which key it was, also when an alias names another one now.
+        // KMS knows which key it was, so a node still unseals after `kms_key_id` has changed.
         let body = json!({ "CiphertextBlob": STANDARD.encode(encrypted) });
         let key = bytes(&self.call("Decrypt", cluster, body).await?, "Plaintext")?;
         Ok(Zeroizing::new(key))
@@ -73,15 +73,17 @@ impl AwsKms {
         Ok(Zeroizing::new(plaintext))
     }
 
-    /// KMS keeps all material of a key that it rotates. An operator rotates by pointing an alias to another key.
+    /// Whether `kms_key_id` names another key than that of the ciphertext. KMS keeps all material of a key that it rotates.
     pub(super) async fn is_outdated(&self, cluster: &str, encrypted: &[u8]) -> Result<bool, Error> {
-        if !self.kms_key_id.contains("alias/") {
+        let body = json!({ "CiphertextBlob": STANDARD.encode(encrypted) });
+        let used = key_arn(&self.call("Decrypt", cluster, body).await?)?;
+        if names_key(&self.kms_key_id, &used) {
             return Ok(false);
         }
-        let body = json!({ "CiphertextBlob": STANDARD.encode(encrypted) });
-        let old = self.call("Decrypt", cluster, body).await?;
+        // This resolves an alias without the permission for DescribeKey.
         let body = json!({ "KeyId": self.kms_key_id, "Plaintext": STANDARD.encode([0; 32]) });
-        Ok(self.call("Encrypt", cluster, body).await?["KeyId"] != old["KeyId"])
+        let configured = key_arn(&self.call("Encrypt", cluster, body).await?)?;
+        Ok(!names_key(&configured, &used))
     }
 
     async fn call(
@@ -112,6 +114,17 @@ impl AwsKms {
         let text = "must contain aws_access_key_id and aws_secret_access_key";
         profile(&read_secret(path)?).ok_or_else(|| Error::File(path.clone(), text.to_owned()))
     }
+}
+
+fn key_arn(answer: &Json) -> Result<String, Error> {
+    let arn = answer["KeyId"].as_str().map(str::to_owned);
+    arn.ok_or_else(|| Error::refused("KMS did not name the key that it used"))
+}
+
+/// Whether an ID or ARN names this key. The replicas of a multi-Region key share their ID and material.
+fn names_key(name: &str, arn: &str) -> bool {
+    let id = arn.split_once(":key/").map_or(arn, |(_, id)| id);
+    name == arn || name == id || (id.starts_with("mrk-") && name.ends_with(&format!(":key/{id}")))
 }
 
 fn bytes(answer: &Json, field: &str) -> Result<Vec<u8>, Error> {
@@ -147,7 +160,16 @@ fn profile(text: &str) -> Option<Key> {
 
 #[cfg(test)]
 mod tests {
-    use super::profile;
+    use super::{names_key, profile};
+
+    #[test]
+    fn only_multi_region_keys_match_across_regions() {
+        let arn = |region, id| format!("arn:aws:kms:{region}:1:key/{id}");
+        assert!(names_key(&arn("b", "mrk-1"), &arn("a", "mrk-1")));
+        assert!(!names_key(&arn("a", "mrk-2"), &arn("a", "mrk-1")));
+        assert!(!names_key(&arn("b", "1"), &arn("a", "1")));
+        assert!(!names_key("alias/mrk-1", &arn("a", "mrk-1")));
+    }
 
     #[test]
     fn credentials_are_those_of_the_default_profile() {

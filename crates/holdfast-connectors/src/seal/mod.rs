@@ -233,6 +233,32 @@ impl Seal {
         Asker::process().scope(work).await
     }
 
+    /// Checks that a ciphertext which decrypts belongs to the configured key.
+    ///
+    /// # Errors
+    /// When it belongs to another key, or the system does not tell.
+    pub async fn check_key(&self, cluster: &str, encrypted: &[u8]) -> Result<(), Error> {
+        match self {
+            Self::AwsKms(_) => match self.is_outdated(cluster, encrypted).await {
+                Ok(false) => Ok(()),
+                Ok(true) => Err(Error::Refused(format!(
+                    "it depends on another key than kms_key_id: keep that key, configure the same key on all nodes, and run `holdfast operator auto-unseal add {}`",
+                    self.name()
+                ))),
+                Err(why) => Err(Error::Refused(format!(
+                    "cannot use the key in kms_key_id: {why}"
+                ))),
+            },
+            // These decrypt only with the configured key.
+            Self::Transit(_)
+            | Self::GcpKms(_)
+            | Self::AzureKeyVault(_)
+            | Self::Pkcs11(_)
+            | Self::Tpm(_)
+            | Self::KeyFile(_) => Ok(()),
+        }
+    }
+
     /// Renews the credentials for the system.
     ///
     /// # Errors
