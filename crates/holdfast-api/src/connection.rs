@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tokio_rustls::TlsAcceptor;
 
@@ -60,7 +60,6 @@ impl Shared {
         proxies: Arc<Proxies>,
     ) -> Self {
         let load = pipeline.load();
-        load.set_limits(limits.connections, limits.requests);
         Self {
             tls,
             isolation: pipeline.isolation(),
@@ -124,6 +123,7 @@ pub(crate) struct Client {
     pub(crate) stopping: watch::Receiver<()>,
     /// What happens on the connection when it is not used for requests any more.
     pub(crate) afterwards: Afterwards,
+    pub(crate) subscribers: Arc<Semaphore>,
 }
 
 impl Client {
@@ -135,6 +135,7 @@ impl Client {
             connection: Arc::clone(&self.slot),
             stopping: self.stopping.clone(),
             afterwards: self.afterwards.clone(),
+            subscribers: Arc::clone(&self.subscribers),
             place: None,
             running: None,
             body: Arc::default(),

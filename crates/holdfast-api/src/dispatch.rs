@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
 /// Answers requests: the node's core, or a substitute in tests.
@@ -151,12 +151,20 @@ pub(crate) struct Origin {
     pub(crate) stopping: watch::Receiver<()>,
     /// What the connection is used for after this request.
     pub(crate) afterwards: Afterwards,
+    pub(crate) subscribers: Arc<Semaphore>,
     /// Keeps the connection open.
     pub(crate) running: Option<Arc<Running>>,
     pub(crate) body: Arc<BodyMemory>,
 }
 
 impl Origin {
+    /// Counts toward [`Limits::subscribers`] until the permit is dropped.
+    pub(crate) fn subscribe(&self) -> Result<OwnedSemaphorePermit, Refusal> {
+        let text = "too many subscriptions on this node; end some, or use another node";
+        let permit = Arc::clone(&self.subscribers).try_acquire_owned().ok();
+        permit.ok_or_else(|| Refusal::RateLimited(text.to_owned()))
+    }
+
     pub(crate) const fn source(&self) -> Source {
         Source::of(self.remote.ip())
     }

@@ -83,8 +83,11 @@ pub(crate) fn begin(
         let text = "this path needs a WebSocket over HTTP/1.1; `holdfast watch` opens one";
         return Err(Refusal::Invalid(text.to_owned()));
     };
-    let stopping = origin.stopping.clone();
-    *origin.afterwards.0.lock() = Some(Box::pin(serve(upgrade, notices, stopping)));
+    let (stopping, permit) = (origin.stopping.clone(), origin.subscribe()?);
+    *origin.afterwards.0.lock() = Some(Box::pin(async move {
+        serve(upgrade, notices, stopping).await;
+        drop(permit);
+    }));
     let mut response = Response::new(Body::empty());
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
     let mut headers = HeaderMap::new();

@@ -15,6 +15,10 @@ pub struct Limits {
     /// an untrusted proxy share one address. The limit does not apply to trusted proxies, but to
     /// each client that a PROXY header names.
     pub connections_per_source: usize,
+    /// Maximum number of event subscribers. Their WebSockets do not count as `connections`.
+    pub subscribers: usize,
+    /// No connection keeps a file descriptor with this number or a higher one.
+    pub descriptor_ceiling: i32,
     /// Maximum number of requests in memory, at most half of them from one source. At the limit,
     /// the request that has waited longest, for example for its body, is rejected with 503.
     pub open_requests: usize,
@@ -93,6 +97,8 @@ impl Default for Limits {
             backlog: 4096,
             connections: 8192,
             connections_per_source: 4096,
+            subscribers: 4096,
+            descriptor_ceiling: i32::MAX,
             open_requests: 8192,
             requests: 1024,
             queued_requests: 1280,

@@ -8,11 +8,12 @@ use crate::proxies::{Peer, Proxies, TrustedProxies};
 use crate::tls::{LiveTls, TlsError, TlsFiles};
 use std::future::Future;
 use std::net::SocketAddr;
+use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpSocket};
-use tokio::sync::watch;
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, sleep, timeout};
 
@@ -74,6 +75,7 @@ pub struct Listener {
     tls: Option<Arc<LiveTls>>,
     limits: Limits,
     proxies: Arc<Proxies>,
+    reports_limits: bool,
 }
 
 impl Listener {
@@ -100,7 +102,15 @@ impl Listener {
             tls,
             limits: options.limits,
             proxies: Arc::new(Proxies::new(options.proxies)),
+            reports_limits: true,
         })
+    }
+
+    /// Leaves the metrics of the limits to the node's main listener.
+    #[must_use]
+    pub const fn secondary(mut self) -> Self {
+        self.reports_limits = false;
+        self
     }
 
     /// The address it listens on.
@@ -126,6 +136,11 @@ impl Listener {
     pub async fn serve<P: Pipeline>(self, pipeline: Arc<P>, shutdown: impl Future<Output = ()>) {
         let socket = self.socket;
         let shared = Arc::new(Shared::new(pipeline, self.tls, self.limits, self.proxies));
+        let limits = &shared.limits;
+        if self.reports_limits {
+            shared.load.set_limits(limits.connections, limits.requests);
+        }
+        let subscribers = Arc::new(Semaphore::new(limits.subscribers));
         let (stop, stopping) = watch::channel(());
         let mut connections = JoinSet::new();
         let mut shutdown = pin!(shutdown);
@@ -146,23 +161,20 @@ impl Listener {
                     shared.unsent.end_overdue(Instant::now());
                     continue;
                 }
-                accepted = socket.accept() => accepted,
+                accepted = accept(&socket, &shared) => accepted,
             };
-            let (stream, remote) = match accepted {
-                Ok(accepted) => accepted,
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection");
-                    if matches!(error.raw_os_error(), Some(ENFILE | EMFILE)) {
-                        shared.connections.revoke_longest_idle();
-                    }
-                    sleep(ACCEPT_PAUSE).await;
-                    continue;
-                }
+            let Some((stream, remote)) = accepted else {
+                sleep(ACCEPT_PAUSE).await;
+                continue;
             };
             let peer = Peer::new(remote);
             if !shared.proxies.accepts(peer) {
                 continue;
             }
+            let Some(stream) = below_ceiling(stream, &shared).await else {
+                shared.load.turn_away();
+                continue;
+            };
             let Some(slot) = shared.connection_slot(peer) else {
                 tracing::debug!(%remote, "connection rejected: connection limit reached");
                 continue;
@@ -172,6 +184,7 @@ impl Listener {
                 slot,
                 stopping: stopping.clone(),
                 afterwards: Afterwards::default(),
+                subscribers: Arc::clone(&subscribers),
             };
             let (busy, shared) = (shared.load.connection(), Arc::clone(&shared));
             connections.spawn(async move {
@@ -189,6 +202,36 @@ impl Listener {
         }
         connections.shutdown().await;
     }
+}
+
+async fn accept(socket: &TcpListener, shared: &Shared) -> Option<(TcpStream, SocketAddr)> {
+    let accepted = socket.accept().await;
+    if let Err(error) = &accepted {
+        tracing::warn!(%error, "cannot accept a connection");
+        if matches!(error.raw_os_error(), Some(ENFILE | EMFILE)) {
+            shared.connections.revoke_longest_idle();
+        }
+    }
+    accepted.ok()
+}
+
+/// Moves a connection from a reserved file descriptor to that of an idle connection, if there is one. Slots alone do not
+/// bound descriptors: an evicted connection keeps its own until its task runs.
+async fn below_ceiling(stream: TcpStream, shared: &Shared) -> Option<TcpStream> {
+    let ceiling = shared.limits.descriptor_ceiling;
+    if stream.as_raw_fd() < ceiling {
+        return Some(stream);
+    }
+    shared.connections.revoke_longest_idle();
+    for _ in 0..10 {
+        sleep(ACCEPT_PAUSE / 10).await;
+        let lowest = stream.as_fd().try_clone_to_owned().ok()?;
+        if lowest.as_raw_fd() < ceiling {
+            return TcpStream::from_std(lowest.into()).ok();
+        }
+    }
+    tracing::warn!("connection rejected: the open file limit is too low");
+    None
 }
 
 fn listen(addr: SocketAddr, backlog: u32) -> std::io::Result<TcpListener> {

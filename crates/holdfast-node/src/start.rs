@@ -5,14 +5,14 @@
 
 use crate::assembly::Assembly;
 use crate::certificates::{Renewal, api_files};
-use crate::config::{Config, ConfigError, TimingPreset};
+use crate::config::{Config, ConfigError, DescriptorBudget, OPEN_FILES_MIN, TimingPreset};
 use crate::join;
 use crate::node_dir::first_display_name;
 use crate::settings::LiveSettings;
 use crate::standing::Standing;
 use crate::traces::{LINKS, follow_client};
 use crate::upkeep::Upkeep;
-use holdfast_api::{BindError as ApiBindError, Listener, ListenerOptions, Security};
+use holdfast_api::{BindError as ApiBindError, Limits, Listener, ListenerOptions, Security};
 use holdfast_barrier::{Barrier, SystemEnvironment};
 use holdfast_connectors::seal::Modules;
 use holdfast_consensus::{
@@ -21,12 +21,13 @@ use holdfast_consensus::{
 };
 use holdfast_format0::NeedsMigration;
 use holdfast_machine::{Replica, Role};
-use holdfast_request::{Core, NodeInfo, NodeSettings};
+use holdfast_request::{Core, NodeInfo, NodeSettings, WaitLimits};
 use holdfast_store::{OpenError, Options as StoreOptions, Stores};
 use holdfast_transport::{
     BindError as PeerBindError, Identity, IdentityError, QuicTransport, Settings,
 };
 use holdfast_types::NodeId;
+use rustix::process::{Resource, getrlimit};
 use std::future::Future;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -70,6 +71,11 @@ pub enum StartError {
     /// The data must be migrated first.
     #[error(transparent)]
     Format0(#[from] NeedsMigration),
+    /// The process may open too few files.
+    #[error(
+        "the open file limit is {0}, but a node needs at least {OPEN_FILES_MIN}; raise it to 65536 with `ulimit -n`, or LimitNOFILE= in the systemd unit"
+    )]
+    OpenFiles(usize),
     /// The threads for consensus cannot be started.
     #[error("cannot start the threads for consensus")]
     Threads(#[source] std::io::Error),
@@ -205,9 +211,14 @@ async fn run_with(
     asked: impl Future<Output = ()> + Send,
     reload: Arc<Notify>,
 ) -> Result<Ended, StartError> {
-    let listener = Listener::bind(listener_options(&config)).await?;
+    let budget = reserve_descriptors(&config)?;
+    let options = ListenerOptions {
+        limits: budget.listener,
+        ..listener_options(&config)
+    };
+    let listener = Listener::bind(options).await?;
     let standing = Standing::new(&config)?;
-    let started = start_node(raft_threads, config.clone(), port).await?;
+    let started = start_node(raft_threads, config.clone(), budget.waiting, port).await?;
     tracing::info!(node = config.node.id, api = %listener.local_addr(), "started");
     let joining = config.joining.clone();
     let Started {
@@ -215,7 +226,7 @@ async fn run_with(
         transport,
         identity,
     } = started;
-    let mut listeners = loopback_listeners(&config).await;
+    let mut listeners = loopback_listeners(&config, &budget.loopback).await;
     listeners.push(listener);
     let mut background = JoinSet::new();
     let (core, replica) = (Arc::clone(&node.core), node.consensus.clone());
@@ -257,22 +268,34 @@ async fn run_with(
     Ok(ended)
 }
 
+fn reserve_descriptors(config: &Config) -> Result<DescriptorBudget, StartError> {
+    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    let open_files = usize::try_from(limit).unwrap_or(usize::MAX);
+    let budget = DescriptorBudget::new(&config.limits, open_files, loopback_ips(config).count())
+        .ok_or(StartError::OpenFiles(open_files))?;
+    holdfast_connectors::outbound::set_descriptor_ceiling(budget.outgoing_ceiling);
+    Ok(budget)
+}
+
+fn loopback_ips(config: &Config) -> impl Iterator<Item = IpAddr> {
+    let own = config.api.listen.ip();
+    let is_wanted = config.api.loopback && !own.is_unspecified();
+    let ips: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+    ips.into_iter().filter(move |ip| is_wanted && *ip != own)
+}
+
 /// The listeners of `api.loopback`. The node runs without one that is not available: the machine may lack the address, or
 /// another node on it may have the port.
-async fn loopback_listeners(config: &Config) -> Vec<Listener> {
+async fn loopback_listeners(config: &Config, limits: &Limits) -> Vec<Listener> {
     let mut listeners = Vec::new();
-    let own = config.api.listen;
-    if !config.api.loopback || own.ip().is_unspecified() {
-        return listeners;
-    }
-    let ips: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
-    for ip in ips.into_iter().filter(|ip| *ip != own.ip()) {
+    for ip in loopback_ips(config) {
         let options = ListenerOptions {
-            addr: SocketAddr::new(ip, own.port()),
+            addr: SocketAddr::new(ip, config.api.listen.port()),
+            limits: limits.clone(),
             ..listener_options(config)
         };
         match Listener::bind(options).await {
-            Ok(listener) => listeners.push(listener),
+            Ok(listener) => listeners.push(listener.secondary()),
             Err(ApiBindError::Address { addr, source }) => {
                 tracing::info!(%addr, error = %source, "not listening on this loopback address");
             }
@@ -350,6 +373,7 @@ pub(crate) fn listener_options(config: &Config) -> ListenerOptions {
 async fn start_node(
     raft_threads: &RaftThreads,
     config: Config,
+    wait_limits: WaitLimits,
     port: &UdpSocket,
 ) -> Result<Started, StartError> {
     let port = port.try_clone().map_err(|source| {
@@ -369,7 +393,6 @@ async fn start_node(
         namespaces: config.namespaces,
     };
     let vault_metrics = config.telemetry.vault_metrics;
-    let wait_limits = config.limits.of_waiting();
     let outbound = config.outbound.clone();
     let plugin_directory = config.plugins.directory.clone();
     let audit_directories = config.audit.allowed_directories.clone();
@@ -614,7 +637,12 @@ mod tests {
         let config = single_node(dir.path());
         let port = requests.block_on(open_peer_port(&config)).unwrap();
         let node = requests
-            .block_on(start_node(&raft_threads, config, &port))
+            .block_on(start_node(
+                &raft_threads,
+                config,
+                WaitLimits::default(),
+                &port,
+            ))
             .unwrap()
             .node;
         let wait_for_time = |ms| {

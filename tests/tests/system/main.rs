@@ -48,6 +48,7 @@ mod members;
 mod migrate;
 mod monitoring;
 mod oidc;
+mod open_files;
 mod operating;
 mod pipelines;
 mod plugins;

@@ -36,7 +36,8 @@ impl events_server::Events for Events {
         }
         let reply = execute(&self.0, &caller, call).await?.reply()?;
         let notices = reply.notices.ok_or_else(malformed)?;
-        let state = (notices, caller.origin.connection.in_use());
+        let permit = caller.origin.subscribe().map_err(|why| status_of(&why))?;
+        let state = (notices, (caller.origin.connection.in_use(), permit));
         let messages = stream::unfold(state, |(mut notices, connection)| async move {
             let next = notices.next().await.map_err(|refusal| status_of(&refusal));
             Some((next.map(message), (notices, connection)))

@@ -61,6 +61,7 @@ async fn connect(
     name: ServerName<'static>,
 ) -> mysql_async::Result<Conn> {
     let remote = Limited::tcp(addresses).await?;
+    outbound::check_descriptors().map_err(io::Error::other)?;
     let private = Permissions::from_mode(0o700);
     let directory = tempfile::Builder::new().permissions(private).tempdir()?;
     let path = directory.path().join("socket");

@@ -364,6 +364,10 @@ impl Request {
         if !self.method.is_safe() {
             gate::pass().await;
         }
+        if let Err(why) = outbound::check_descriptors() {
+            let why = why.to_string();
+            return Err(Error::Failed { host, why });
+        }
         let mut request = client
             .request(self.method.clone(), url.clone())
             .timeout(self.timeout.saturating_sub(started.elapsed()))
@@ -498,6 +502,11 @@ fn authorities(pem: &str) -> Result<Vec<reqwest::Certificate>, Error> {
         return Err(Error::Authority);
     }
     Ok(found)
+}
+
+/// Each pool closes when its running requests have ended.
+pub(crate) fn close_idle_connections() {
+    CLIENTS.lock().clear();
 }
 
 /// The client with these settings.

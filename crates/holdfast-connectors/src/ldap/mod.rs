@@ -246,7 +246,9 @@ impl Connection {
                 Err(outbound::Error::Unresolved(_)) => {
                     Error::Connect("cannot resolve its name".to_owned())
                 }
-                Err(why @ outbound::Error::Blocked) => Error::Connect(why.to_string()),
+                Err(why @ (outbound::Error::Blocked | outbound::Error::Descriptors)) => {
+                    Error::Connect(why.to_string())
+                }
                 Err(_) => Error::Outbound,
             };
         }

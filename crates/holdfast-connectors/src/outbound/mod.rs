@@ -7,11 +7,14 @@
 //! - The error text of another system reaches a tenant only through `quote`.
 
 mod blocked;
+mod descriptors;
 mod identity;
 mod proxy;
 mod rules;
 
 pub use blocked::{HostPort, check_blocked, set_blocked};
+pub(crate) use descriptors::check_descriptors;
+pub use descriptors::set_descriptor_ceiling;
 pub(crate) use identity::{check_identity, send_for_identity};
 pub(crate) use proxy::Proxy;
 pub use proxy::ProxyError;
@@ -56,6 +59,9 @@ pub enum Error {
     /// A game day has made the address unreachable.
     #[error("a game day fault blocks the address")]
     Blocked,
+    /// Only the file descriptors that are reserved for storage are left.
+    #[error("this node has too many open connections; try again, or raise its open file limit")]
+    Descriptors,
     /// The work runs outside the scope of an [`Asker`]: a bug.
     #[error("connection refused, because it is not known which namespace asks for it")]
     NoAsker,
@@ -183,6 +189,7 @@ pub(crate) async fn connect<C, E, F: Future<Output = Result<C, E>>>(
         }
         Target::Socket => filter.check_socket().map(|()| Vec::new())?,
     };
+    check_descriptors()?;
     let opened = Box::pin(open(addresses)).await;
     if opened.is_ok() {
         gate::pass().await;

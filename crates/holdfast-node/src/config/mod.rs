@@ -4,6 +4,7 @@
 
 mod api;
 mod check;
+mod descriptors;
 mod environment;
 mod limits;
 mod vault;
@@ -13,6 +14,7 @@ pub use environment::{key_of_variable, variables_in_use};
 
 pub(crate) use api::trusted_proxies;
 pub use api::{ApiSection, ProxyProtocolBehavior};
+pub(crate) use descriptors::{DescriptorBudget, OPEN_FILES_MIN};
 pub use limits::LimitSection;
 
 use crate::join::JOINING_FILE;
