@@ -8,6 +8,7 @@ use holdfast_client::{CallError, Client, Consistency, Request};
 use serde::Serialize;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 const NO_AUDIT: &str = "there is no audit device: `holdfast audit enable file file_path=audit.log`";
@@ -17,6 +18,7 @@ const NEWS_TIME: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(200);
 /// The namespace that contains everything that a rehearsal creates.
 pub(crate) const NAMESPACE: &str = "gameday";
+pub(crate) const FOREIGN_NAMESPACE: &str = "the namespace gameday was not created by a game day, and is left alone; game days need its name, so move its data and delete it";
 const NAMESPACE_ROUTE: &str = "sys/namespaces/gameday";
 /// Number of attempts after a fault: the cluster may have lost its leader.
 const ATTEMPTS: u32 = 30;
@@ -306,6 +308,17 @@ pub(crate) struct Namespace {
     pub(crate) root: Client,
     /// A client for the namespace itself.
     inside: Client,
+    /// The UUID of the namespace that [`Namespace::create`] created.
+    created: OnceLock<Json>,
+}
+
+/// Who has the namespace `gameday`.
+#[derive(PartialEq, Eq)]
+pub(crate) enum NamespaceOwner {
+    Nobody,
+    /// A rehearsal of this plan.
+    Rehearsal(String),
+    Other,
 }
 
 impl Namespace {
@@ -313,24 +326,29 @@ impl Namespace {
         Ok(Self {
             root: connection.patient_client(members, "")?,
             inside: connection.patient_client(members, NAMESPACE)?,
+            created: OnceLock::new(),
         })
     }
 
-    /// The plan that is being rehearsed, if any.
-    pub(crate) async fn plan(&self) -> Result<Option<String>, CallError> {
-        let found = self.root.read(NAMESPACE_ROUTE).await?;
-        Ok(found.map(|found| {
-            let data = found.data.unwrap_or_default();
-            let plan = data
-                .get("custom_metadata")
-                .and_then(|all| all["plan"].as_str());
-            plan.unwrap_or("unknown").to_owned()
-        }))
+    /// The proof of ownership is the metadata that a rehearsal's namespace has from its creation.
+    pub(crate) async fn owner(&self) -> Result<NamespaceOwner, CallError> {
+        let Some(found) = self.root.read(NAMESPACE_ROUTE).await? else {
+            return Ok(NamespaceOwner::Nobody);
+        };
+        let data = Json::from(found.data.unwrap_or_default());
+        let is_same = self.created.get().is_none_or(|uuid| *uuid == data["uuid"]);
+        let marks = ["event", "plan", "nodes"].map(|key| data["custom_metadata"][key].as_str());
+        Ok(match marks {
+            [Some("begin" | "end" | "abort"), Some(plan), Some(_)] if is_same => {
+                NamespaceOwner::Rehearsal(plan.to_owned())
+            }
+            _ => NamespaceOwner::Other,
+        })
     }
 
     /// The same right after a fault.
-    pub(crate) async fn plan_patiently(&self) -> Result<Option<String>, CallError> {
-        patiently(|| self.plan()).await
+    pub(crate) async fn owner_patiently(&self) -> Result<NamespaceOwner, CallError> {
+        patiently(|| self.owner()).await
     }
 
     /// Creates the namespace, with an engine at `canary/`.
@@ -338,8 +356,17 @@ impl Namespace {
         let nodes: Vec<String> = nodes.iter().map(u64::to_string).collect();
         let metadata = json!({ "event": "begin", "plan": plan, "nodes": nodes.join(",") });
         let body = json!({ "custom_metadata": metadata });
+        // The request would also replace the metadata of an existing namespace.
+        ensure!(
+            self.owner().await? == NamespaceOwner::Nobody,
+            "the namespace gameday was created after the checks; nothing was done"
+        );
         let created = self.root.write(NAMESPACE_ROUTE, body).await;
-        created.context("creating the namespace gameday")?;
+        let created = created.context("creating the namespace gameday")?;
+        let uuid = created
+            .and_then(|created| created.data?.get("uuid").cloned())
+            .context("the new namespace gameday has no UUID")?;
+        self.created.get_or_init(|| uuid);
         let engine = json!({ "type": "kv", "options": { "version": "2" } });
         let mounted = self.inside.write("sys/mounts/canary", engine).await;
         match mounted {
@@ -354,7 +381,7 @@ impl Namespace {
         }
     }
 
-    /// Records the end and deletes the namespace. Succeeds if it does not exist.
+    /// Records the end and deletes the namespace. Does nothing if it is gone, or another has its name.
     pub(crate) async fn end(
         &self,
         plan: &str,
@@ -377,6 +404,9 @@ impl Namespace {
     }
 
     async fn try_end(&self, body: Json) -> Result<(), CallError> {
+        if !matches!(self.owner().await?, NamespaceOwner::Rehearsal(_)) {
+            return Ok(());
+        }
         match self.root.call(Request::patch(NAMESPACE_ROUTE, body)).await {
             Err(why) if why.status() == Some(404) => return Ok(()),
             noted => noted?,

@@ -1,6 +1,8 @@
 //! The course of a plan on a running cluster: load, fault, steps, recovery, reading back.
 
-use crate::cluster::{Finding, Member, Members, Namespace, Operator};
+use crate::cluster::{
+    FOREIGN_NAMESPACE, Finding, Member, Members, Namespace, NamespaceOwner, Operator,
+};
 use crate::connection::{Connection, REQUEST_TIME, Scripts};
 use crate::evidence::{Evidence, LiveTimeline, Reached, millis, nodes_text, time_text, verdict};
 use crate::hosts::{Faults, Hosts};
@@ -101,9 +103,10 @@ impl Rehearsal<'_> {
             findings.push(Finding::new(false, what));
         }
         let namespace = self.namespace()?;
-        findings.push(match namespace.plan().await {
-            Ok(None) => Finding::new(true, "no other rehearsal is active"),
-            Ok(Some(plan)) => {
+        findings.push(match namespace.owner().await {
+            Ok(NamespaceOwner::Other) => Finding::new(false, FOREIGN_NAMESPACE),
+            Ok(NamespaceOwner::Nobody) => Finding::new(true, "no other rehearsal is active"),
+            Ok(NamespaceOwner::Rehearsal(plan)) => {
                 let what = format!("{plan} is being rehearsed, or did not end: `gameday abort`");
                 Finding::new(false, what)
             }
@@ -180,8 +183,10 @@ impl Rehearsal<'_> {
         }
         evidence.history.operations = load.recorder.finish();
         // Data that went with the namespace, and requests with an expired token, must not count against the cluster.
-        match self.namespace()?.plan().await {
-            Ok(None) => early = Some(EarlyEnd::Stopped(ABORTED.to_owned())),
+        match self.namespace()?.owner().await {
+            Ok(NamespaceOwner::Nobody | NamespaceOwner::Other) => {
+                early = Some(EarlyEnd::Stopped(ABORTED.to_owned()))
+            }
             Err(why) if why.status() == Some(403) => {
                 early = Some(EarlyEnd::Stopped(
                     "the token expired or was revoked".to_owned(),
@@ -202,13 +207,8 @@ impl Rehearsal<'_> {
             None => evidence.rto_ms = Some(judge::recovery_time_ms(&evidence.history)),
         }
         judge::judge(&mut evidence, ids.len(), is_complete);
-        if let Some(wrong) = load
-            .recorder
-            .unexpected()
-            .kept
-            .iter()
-            .find(|one| one.invalid_body)
-        {
+        let unexpected = load.recorder.unexpected().kept;
+        if let Some(wrong) = unexpected.iter().find(|one| one.invalid_body) {
             evidence
                 .verdicts
                 .push(verdict("responses", Some(false), wrong.describe()));
@@ -510,8 +510,15 @@ pub(crate) async fn abort(
         failures.join("; ")
     );
     let namespace = Namespace::open(connection, &[])?;
-    let plan = namespace.plan_patiently().await;
-    let plan = plan.context("all faults have ended; the namespace gameday may remain")?;
+    let owner = namespace.owner_patiently().await;
+    let plan = match owner.context("all faults have ended; the namespace gameday may remain")? {
+        NamespaceOwner::Rehearsal(plan) => Some(plan),
+        NamespaceOwner::Nobody => None,
+        NamespaceOwner::Other => {
+            crate::terminal::warn(FOREIGN_NAMESPACE);
+            None
+        }
+    };
     if let Some(plan) = &plan {
         namespace.end(plan, Some(ABORTED), None).await?;
     }

@@ -32,7 +32,7 @@ pub(crate) fn to_stderr(text: &str) {
 }
 
 /// Runs a future until it completes or is interrupted. The first Ctrl-C asks it to heal and end; the second drops it,
-/// which still ends its processes and removes its mounts.
+/// which still ends its processes and removes its mounts. SIGHUP only ever asks, because a closing terminal can send two.
 ///
 /// # Errors
 /// Those of the work, and at the second interruption.
@@ -44,6 +44,10 @@ where
 {
     let mut interrupt = listen(Signal::INT)?;
     let mut terminate = listen(Signal::TERM)?;
+    let mut hangup = (!ignores_hangup())
+        .then(|| listen(Signal::HUP))
+        .transpose()?;
+    let mut was_interrupted = false;
     let (stop, stopped) = watch::channel(false);
     let work = work(stopped);
     tokio::pin!(work);
@@ -52,11 +56,23 @@ where
             done = &mut work => return done,
             _asked = interrupt.recv() => {}
             _asked = terminate.recv() => {}
+            Some(()) = async { hangup.as_mut()?.recv().await } => {
+                stop.send_replace(true);
+                continue;
+            }
         }
-        if stop.send_replace(true) {
+        stop.send_replace(true);
+        if std::mem::replace(&mut was_interrupted, true) {
             bail!("interrupted twice");
         }
     }
+}
+
+/// Whether the process runs under `nohup`. Only Linux tells.
+fn ignores_hangup() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    mask.is_some_and(|mask| u64::from_str_radix(mask.trim(), 16).is_ok_and(|mask| mask & 1 == 1))
 }
 
 /// The command that started this program, as messages should show it. `cargo xtask chaos` sets the variable.

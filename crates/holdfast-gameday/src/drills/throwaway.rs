@@ -7,6 +7,7 @@ use anyhow::{Context, bail};
 use holdfast_client::Client;
 use serde::{Deserialize, de::DeserializeOwned};
 use std::fs::{self, File};
+use std::io::Write as _;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -17,6 +18,9 @@ use tempfile::TempDir;
 const PREFIX: &str = "holdfast-drill-";
 /// Created after its directory is locked.
 const OUTPUT: &str = "output";
+/// Begins a line of [`OUTPUT`] before the directory has other content, as proof that a drill owns it. Drills of 0.3.0
+/// have it from `holdfast dev`.
+const MARK: &str = "Holdfast development cluster:";
 const POLL_PERIOD: Duration = Duration::from_millis(100);
 
 #[derive(Deserialize)]
@@ -47,11 +51,14 @@ impl Throwaway {
     where
         [ThrowawayNode; N]: DeserializeOwned,
     {
-        remove_leftovers().context("cannot delete what earlier drills left in TMPDIR")?;
+        remove_leftovers(&std::env::temp_dir())
+            .context("cannot delete what earlier drills left in TMPDIR")?;
         let dir = holdfast_os::runtime_dir(&std::env::temp_dir(), PREFIX)?;
         let lock = File::open(&dir)?;
         lock.lock()?;
-        let output = File::create_new(dir.path().join(OUTPUT))?;
+        let mut output = File::create_new(dir.path().join(OUTPUT))?;
+        writeln!(output, "{MARK}")?;
+        output.sync_all()?;
         let state_file = dir.path().join("state.json");
         let dev = Command::new(program)
             .args(["dev", "--sealed", "--listen=127.0.0.1:0", "--drill", drill])
@@ -109,12 +116,13 @@ impl Drop for Throwaway {
 }
 
 /// Deletes this user's directories whose drill no longer runs.
-fn remove_leftovers() -> std::io::Result<()> {
+fn remove_leftovers(parent: &Path) -> std::io::Result<()> {
     let user = rustix::process::geteuid().as_raw();
-    for entry in fs::read_dir(std::env::temp_dir())?.flatten() {
+    for entry in fs::read_dir(parent)?.flatten() {
         if entry.file_name().to_string_lossy().starts_with(PREFIX)
             && (entry.metadata()).is_ok_and(|it| it.is_dir() && it.uid() == user)
-            && entry.path().join(OUTPUT).exists()
+            && fs::read_to_string(entry.path().join(OUTPUT))
+                .is_ok_and(|text| text.lines().any(|line| line.starts_with(MARK)))
             && let Ok(dir) = File::open(entry.path())
             && dir.try_lock().is_ok()
         {
@@ -122,4 +130,20 @@ fn remove_leftovers() -> std::io::Result<()> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_marked_leftovers_are_removed() {
+        let parent = tempfile::tempdir().unwrap();
+        let dir = holdfast_os::runtime_dir(parent.path(), PREFIX).unwrap();
+        for (output, stays) in [("my notes", true), (MARK, false)] {
+            fs::write(dir.path().join(OUTPUT), output).unwrap();
+            remove_leftovers(parent.path()).unwrap();
+            assert_eq!(dir.path().exists(), stays);
+        }
+    }
 }

@@ -4,7 +4,7 @@ use super::injected_faults::until_lost;
 use crate::load_balancer::{Balancer, HAPROXY};
 use axum::body::Bytes;
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
-use holdfast_tests::{Cluster, are_installed, binary, eventually, free_address, until};
+use holdfast_tests::{Cluster, Process, are_installed, binary, eventually, free_address, until};
 use serde_json::{Value as Json, json};
 use std::fs;
 use std::process::Stdio;
@@ -208,6 +208,34 @@ async fn cluster_heals_after_the_tool_is_killed() {
         ("plan leader-loss", 0),
     ] {
         let done = stage.gameday(address, args).output().await.unwrap();
+        assert_eq!(done.status.code(), Some(code), "{done:?}");
+    }
+}
+
+#[tokio::test]
+async fn only_the_namespace_of_a_game_day_is_cleaned_up() {
+    let stage = Stage::of(Cluster::configured(1)).await;
+    let (root, address) = (stage.cluster.root(1), &stage.cluster.nodes[0].api);
+    let (route, run) = (
+        "sys/namespaces/gameday",
+        "run leaked-credential --confirm test",
+    );
+    let mut command = stage.gameday(address, run);
+    let mut tool = Process(command.as_std_mut().stdout(Stdio::null()).spawn().unwrap());
+    eventually("the namespace", async || {
+        root.get(route).await.status == 200
+    })
+    .await;
+    tool.signal("HUP");
+    tool.signal("HUP");
+    assert_eq!(tool.exit_code().await, Some(1));
+    root.get(route).await.expect(404);
+
+    let metadata = json!({ "custom_metadata": { "plan": "gold" } });
+    let own = root.post(route, metadata).await.expect(200);
+    for (args, code) in [("abort", 0), (run, 2)] {
+        let done = stage.gameday(address, args).output().await.unwrap();
+        assert_eq!(root.get(route).await.body["data"], own.body["data"]);
         assert_eq!(done.status.code(), Some(code), "{done:?}");
     }
 }
