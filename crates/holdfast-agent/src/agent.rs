@@ -25,13 +25,16 @@ use tokio::time::{sleep, timeout};
 /// Maximum time that the agent waits for the revocation of its token at shutdown.
 const REVOKE_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Removes a file when the agent ends.
+/// Removes the PID file when the agent ends.
 struct Removed(PathBuf);
 
 impl Drop for Removed {
     fn drop(&mut self) {
-        // Somebody else may have removed it.
-        drop(OutputFile::remove(&self.0));
+        // Another agent may have replaced it.
+        let own = format!("{}\n", std::process::id());
+        if self.0.is_file() && std::fs::read(&self.0).is_ok_and(|found| found == own.as_bytes()) {
+            drop(OutputFile::remove(&self.0));
+        }
     }
 }
 

@@ -149,7 +149,9 @@ impl LogFile {
         };
         let time = |entry: fs::DirEntry| -> Option<u128> {
             let name = entry.file_name().into_string().ok()?;
-            name.strip_prefix(&start)?.strip_suffix(&end)?.parse().ok()
+            let digits = name.strip_prefix(&start)?.strip_suffix(&end)?;
+            // Only nanoseconds: `agent-2.log` and `agent-20260101.log` belong to others.
+            digits.parse().ok().filter(|_| digits.len() == 19)
         };
         let entries = fs::read_dir(self.path.with_file_name("."))?;
         let mut times: Vec<u128> = entries.flatten().filter_map(time).collect();
@@ -186,6 +188,7 @@ mod tests {
             ..LogSettings::default()
         };
         let mut log = LogFile::open(dir.path(), &settings).unwrap();
+        fs::write(dir.path().join("agent-2.log"), "other").unwrap();
         for line in ["a", "b", "c", "d", "e"] {
             log.write_all(line.as_bytes()).unwrap();
         }
@@ -194,7 +197,7 @@ mod tests {
             .map(|one| fs::read_to_string(one.path()).unwrap())
             .collect();
         texts.sort();
-        assert_eq!(texts, ["cd", "e"]);
+        assert_eq!(texts, ["cd", "e", "other"]);
         assert_eq!(fs::read(dir.path().join("agent.log")).unwrap(), b"e");
     }
 }

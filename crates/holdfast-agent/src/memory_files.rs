@@ -4,17 +4,20 @@
 //! process removes them.
 
 use crate::error::Error;
-use holdfast_os::{is_in_memory, runtime_dir};
+use holdfast_os::{create_private_dir, is_in_memory, runtime_dir};
 use std::fs::File;
-use std::io::{ErrorKind, Write as _};
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use tempfile::{NamedTempFile, TempDir};
 
 const PREFIX: &str = "holdfast-run-";
+/// The subdirectory with the files. It proves that `holdfast run` created its parent, and no secret exists without it.
+const FILES: &str = "holdfast-run-files";
 
 /// A directory that only its owner can read. It is removed when dropped.
 pub(crate) struct MemoryFiles {
-    dir: TempDir,
+    files: PathBuf,
+    _dir: TempDir,
     _lock: File,
 }
 
@@ -31,27 +34,27 @@ impl MemoryFiles {
 
     fn create_in(base: &Path) -> Result<Self, Error> {
         let failed = Error::io("create a directory for secrets");
-        loop {
-            let dir = runtime_dir(base, PREFIX).map_err(&failed)?;
-            let lock = File::open(dir.path()).and_then(|lock| lock.lock().map(|()| lock));
-            match lock {
-                Ok(lock) if dir.path().exists() => return Ok(Self { dir, _lock: lock }),
-                Err(error) if error.kind() != ErrorKind::NotFound => return Err(failed(error)),
-                // Another process took it for abandoned before it was locked.
-                _ => {}
-            }
-        }
+        let dir = runtime_dir(base, PREFIX).map_err(&failed)?;
+        let lock = File::open(dir.path()).map_err(&failed)?;
+        lock.lock().map_err(&failed)?;
+        let files = dir.path().join(FILES);
+        create_private_dir(&files, false).map_err(failed)?;
+        Ok(Self {
+            files,
+            _dir: dir,
+            _lock: lock,
+        })
     }
 
     pub(crate) fn path(&self) -> &Path {
-        self.dir.path()
+        &self.files
     }
 
     /// Replaces a file atomically. Only its owner can read it.
     pub(crate) fn write(&self, name: &str, content: &str) -> Result<PathBuf, Error> {
-        let path = self.dir.path().join(name);
+        let path = self.path().join(name);
         let write = || -> std::io::Result<()> {
-            let mut file = NamedTempFile::new_in(self.dir.path())?;
+            let mut file = NamedTempFile::new_in(self.path())?;
             file.write_all(content.as_bytes())?;
             file.persist(&path)?;
             Ok(())
@@ -62,7 +65,7 @@ impl MemoryFiles {
 
     /// Removes files whose names the condition does not accept.
     pub(crate) fn keep_only(&self, keeps: impl Fn(&str) -> bool) {
-        let entries = std::fs::read_dir(self.dir.path()).into_iter().flatten();
+        let entries = std::fs::read_dir(self.path()).into_iter().flatten();
         for entry in entries.flatten() {
             if !keeps(&entry.file_name().to_string_lossy()) {
                 // If it cannot be removed now, it is removed with the directory.
@@ -77,7 +80,8 @@ fn remove_abandoned(base: &Path) {
         return;
     };
     for entry in entries.flatten() {
-        let is_ours = entry.file_name().to_string_lossy().starts_with(PREFIX);
+        let is_ours = entry.file_name().to_string_lossy().starts_with(PREFIX)
+            && entry.path().join(FILES).is_dir();
         // Those of other users cannot be opened.
         if is_ours
             && let Ok(dir) = File::open(entry.path())
@@ -113,6 +117,9 @@ mod tests {
         let used = MemoryFiles::create_in(base.path()).unwrap();
         let abandoned = base.path().join(format!("{PREFIX}x"));
         std::fs::create_dir(&abandoned).unwrap();
+        remove_abandoned(base.path());
+        assert!(abandoned.exists(), "its name alone proves nothing");
+        std::fs::create_dir(abandoned.join(FILES)).unwrap();
         remove_abandoned(base.path());
         assert!(used.path().exists() && !abandoned.exists());
     }

@@ -43,12 +43,17 @@ enum Accepts {
 }
 
 /// Removes a socket's file when the agent ends.
-struct SocketFile(PathBuf);
+struct SocketFile {
+    path: PathBuf,
+    id: u64,
+}
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
-        // Somebody else may have removed it.
-        drop(std::fs::remove_file(&self.0));
+        // Another agent may have replaced it.
+        if std::fs::metadata(&self.path).is_ok_and(|file| holdfast_os::file_id(&file) == self.id) {
+            drop(std::fs::remove_file(&self.path));
+        }
     }
 }
 
@@ -85,11 +90,12 @@ impl Socket {
                 let first = private.path().join("s");
                 let listener = holdfast_os::bind_socket(&first, mode, [owner.user, owner.group])
                     .map_err(&failed)?;
+                let id = holdfast_os::file_id(&std::fs::metadata(&first).map_err(&failed)?);
                 std::fs::rename(&first, &path).map_err(failed)?;
                 tracing::info!(path = shown, service = user, "service listens");
                 Accepts::Unix {
                     listener,
-                    _file: SocketFile(path),
+                    _file: SocketFile { path, id },
                 }
             }
         };

@@ -75,6 +75,10 @@ async fn listen(socket: &Path) -> io::Result<UnixListener> {
         );
         return Err(io::Error::new(ErrorKind::AddrInUse, text));
     }
+    if std::fs::metadata(socket).is_ok_and(|file| !holdfast_os::is_socket(&file)) {
+        let text = format!("{} exists and is not a socket", socket.display());
+        return Err(io::Error::new(ErrorKind::AlreadyExists, text));
+    }
     // The last process has left it there.
     match std::fs::remove_file(socket) {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),

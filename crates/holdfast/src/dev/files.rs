@@ -19,6 +19,8 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
 const CLUSTER_NAME: &str = "dev";
+/// Exists from before the first file of a new cluster until its state is saved.
+const UNFINISHED: &str = "holdfast-dev.unfinished";
 
 /// The files of a cluster, and its state.
 pub(super) struct Files {
@@ -74,15 +76,16 @@ impl Files {
             state.check(args, &dir)?;
             state
         } else {
-            create(&dir, args)?
+            let state = create(&dir, args)?;
+            state.write(&dir.join("dev.json"))?;
+            fs::remove_file(dir.join(UNFINISHED))?;
+            state
         };
-        let files = Self {
+        Ok(Self {
             dir,
             temporary,
             state,
-        };
-        files.save()?;
-        Ok(files)
+        })
     }
 
     /// Writes the state for later runs.
@@ -200,6 +203,7 @@ fn create(dir: &Path, args: &DevArgs) -> anyhow::Result<State> {
         });
         sockets.push((api, peer));
     }
+    claim(dir, count)?;
     let mut members = String::new();
     for node in &nodes {
         let (id, peer, api) = (node.id, node.peer_addr, &node.api_addr);
@@ -233,6 +237,23 @@ fn create(dir: &Path, args: &DevArgs) -> anyhow::Result<State> {
         ca_cert: args.tls.then_some(ca_cert),
         relay,
     })
+}
+
+/// Refuses a directory in which a new cluster would replace files, unless an interrupted first run has left them.
+fn claim(dir: &Path, count: u64) -> anyhow::Result<()> {
+    let mark = dir.join(UNFINISHED);
+    if mark.try_exists()? {
+        return Ok(());
+    }
+    let of_nodes = (1..=count).flat_map(|id| [format!("node{id}.toml"), format!("data-{id}")]);
+    for path in of_nodes.chain(["certs".into()]).map(|name| dir.join(name)) {
+        ensure!(
+            !path.try_exists()?,
+            "--data-dir: a new cluster would replace {}; move it, or choose another directory",
+            path.display()
+        );
+    }
+    Ok(OutputFile::save(&mark, WriteMode::Public, "")?)
 }
 
 fn node_count(args: &DevArgs) -> anyhow::Result<u64> {

@@ -77,3 +77,27 @@ fn closed_pipe_causes_no_panic() {
         assert_eq!((output.status.code(), output.stderr), (Some(1), vec![]));
     }
 }
+
+#[test]
+fn files_of_the_user_are_not_taken_for_leftovers() {
+    let dir = tempfile::tempdir().unwrap();
+    let key = dir.path().join("certs/key");
+    std::fs::create_dir(dir.path().join("certs")).unwrap();
+    std::fs::write(&key, "mine").unwrap();
+    // The last flag of each would fail later, so neither keeps running.
+    for (line, error) in [
+        (
+            "dev --listen 127.0.0.1:0 --data-dir . --log-level x",
+            "would replace",
+        ),
+        (
+            "kubernetes csi --service-account x --socket certs/key --socket x/y",
+            "not a socket",
+        ),
+    ] {
+        let mut command = holdfast(&Vec::from_iter(line.split(' ')));
+        let output = command.current_dir(&dir).output().unwrap();
+        assert_eq!(std::fs::read(&key).unwrap(), b"mine");
+        assert!(String::from_utf8_lossy(&output.stderr).contains(error));
+    }
+}
