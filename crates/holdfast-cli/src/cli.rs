@@ -22,6 +22,8 @@ pub(crate) const EXIT_FOUND: u8 = 3;
 pub(crate) const EXIT_INCOMPLETE: u8 = 4;
 /// Exit code of `vault` and `bao` for a command that does not exist.
 const EXIT_UNKNOWN: u8 = 127;
+pub(crate) const NO_CURL: &str =
+    "--output-curl-string works only with commands that send one request";
 
 /// Secrets manager for fleets of services: server, operator and client in one.
 #[derive(Parser)]
@@ -157,11 +159,17 @@ impl Global {
 }
 
 impl Cli {
-    /// Takes the output format from the environment, and refuses flags that the command would ignore.
-    fn completed(mut self, prints_field: bool) -> Result<Self, &'static str> {
+    /// Takes the output format from the environment, and reports flags that the command would ignore.
+    fn completed(mut self, root: &clap::Command, prints_field: bool) -> Result<Self, &'static str> {
+        for warning in crate::unused_flags::check(root, &self.matches)? {
+            print_stderr(&format!("warning: {warning}"));
+        }
         let global = &mut self.global;
+        if global.json && global.format.is_some_and(|format| format != Format::Json) {
+            print_stderr("warning: --format has no effect with --json");
+        }
         if self.command.is_service() && global.output_curl_string {
-            return Err("--output-curl-string works only with commands that send one request");
+            return Err(NO_CURL);
         }
         // The format of a service is that of its log.
         let is_chosen = global.format.is_some() || global.json || self.command.is_service();
@@ -188,7 +196,7 @@ pub(crate) fn parse(
         .first()
         .map(|name| Dialect::of(name))
         .unwrap_or_default();
-    let command = crate::help::command(server, dialect).args_override_self(dialect.is_vault());
+    let mut command = crate::help::command(server, dialect).args_override_self(dialect.is_vault());
     let args = match dialect.is_vault() {
         true => vault::args::translated(&command, args),
         false => with_double_dashes(args),
@@ -196,7 +204,7 @@ pub(crate) fn parse(
     let is_known = args
         .get(1)
         .is_some_and(|name| command.find_subcommand(name).is_some());
-    let matches = command.try_get_matches_from(args);
+    let matches = command.try_get_matches_from_mut(args);
     let mut levels =
         std::iter::successors(matches.as_ref().ok(), |level| Some(level.subcommand()?.1));
     let prints_field = levels.any(|level| level.try_contains_id("field").unwrap_or(false));
@@ -214,7 +222,7 @@ pub(crate) fn parse(
         })
     })?;
     cli.global.dialect = dialect;
-    cli.completed(prints_field).map_err(|text| {
+    cli.completed(&command, prints_field).map_err(|text| {
         print_stderr(&format!("error: {text}"));
         ExitCode::from(EXIT_LOCAL)
     })

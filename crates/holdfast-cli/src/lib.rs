@@ -19,6 +19,7 @@ mod session;
 pub mod signals;
 pub mod token_file;
 mod token_helper;
+pub mod unused_flags;
 mod vault;
 pub mod version;
 

@@ -349,7 +349,7 @@ fn answer(address: &str, line: &str) -> Json {
 }
 
 /// A double of both. Returns its address.
-async fn clouds() -> String {
+pub(crate) async fn clouds() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = format!("http://{}", listener.local_addr().expect("an address"));
     let own = address.clone();

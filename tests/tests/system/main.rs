@@ -19,6 +19,7 @@ mod crash_points;
 mod curl;
 mod dev;
 mod device;
+mod dry_runs;
 mod durability;
 mod envoy;
 mod everything;

@@ -17,16 +17,13 @@ const NEGATED: [(&str, &str); 2] = [
     ("renewable", "--no-renew"),
     ("tls-skip-verify", "--no-skip-verify"),
 ];
-/// Boolean flags that ask for what happens anyway, or for something that Holdfast does not have.
-const WITHOUT_EFFECT: [&str; 8] = [
-    "renewable",
+/// Boolean flags of `server` that ask for what happens anyway, or for something that Holdfast does not have.
+const WITHOUT_EFFECT: [&str; 5] = [
     "dev",
     "dev-ha",
     "dev-transactional",
     "dev-plugin-init",
     "exit-on-core-shutdown",
-    "non-interactive",
-    "policy-override",
 ];
 /// Each of these flags makes `server` a development server.
 const DEV_MODES: [&str; 5] = ["dev", "dev-tls", "dev-ha", "dev-kv-v1", "dev-no-kv"];
@@ -72,10 +69,21 @@ pub(crate) fn translated(root: &Command, mut args: Vec<OsString>) -> Vec<OsStrin
         let negated = NEGATED.iter().find(|(flag, _)| *flag == name);
         match (switch, negated) {
             (Some(false), Some((_, opposite))) => line.push(opposite.into()),
-            (Some(_), _) if WITHOUT_EFFECT.contains(&name) => {}
+            (Some(_), _) if is_without_effect(command, name) => {}
             (Some(on), _) if name == "accessor" => awaits_accessor = on,
             _ => match declared(root, command, name) {
-                Some(declared) => line.extend(written(declared, name, value, &mut args)),
+                Some(declared) => {
+                    let long = format!("--{}", declared.get_long().unwrap_or(name));
+                    match written(declared, name, value, &mut args) {
+                        Some(flag) => line.push(flag),
+                        // Without its path, a partial restore would replace the whole state.
+                        None if name == "path" && command.get_name() == "restore" => {
+                            line.push("--path=".into())
+                        }
+                        // The last value of a boolean flag counts.
+                        None => line.retain(|earlier| *earlier != *long),
+                    }
+                }
                 None if name.len() == 1 || text.starts_with("--") => line.push(arg),
                 None => line.push(format!("-{text}").into()),
             },
@@ -84,6 +92,14 @@ pub(crate) fn translated(root: &Command, mut args: Vec<OsString>) -> Vec<OsStrin
     // Without its argument, the command must not apply to the caller's own token.
     line.extend(awaits_accessor.then(|| "--accessor".into()));
     line
+}
+
+fn is_without_effect(command: &Command, name: &str) -> bool {
+    match name {
+        "non-interactive" | "policy-override" => true,
+        "renewable" => command.get_name() == "create",
+        _ => matches!(command.get_name(), "server" | "dev") && WITHOUT_EFFECT.contains(&name),
+    }
 }
 
 /// The name and the value of `-name`, `-name=value`, or the same with two dashes.
@@ -185,6 +201,11 @@ mod tests {
             ("server -dev=false", "server"),
             ("run -- ls -all", "run -- ls -all"),
             ("-v", "version"),
+            ("write -f -force=false -dev a", "write --dev a"),
+            (
+                "operator snapshot restore -path= a",
+                "operator snapshot restore --path= a",
+            ),
         ] {
             let args = ["vault"].into_iter().chain(given.split(' '));
             let line = translated(&root, args.map(OsString::from).collect());

@@ -23,6 +23,9 @@ fn errors_go_to_stderr_with_exit_code_one() {
         ("kv gett", "unrecognized subcommand"),
         ("status", "127.0.0.1:1"),
         ("kv get secret/a", "127.0.0.1:1"),
+        ("man --output-curl-string", "send one request"),
+        ("operator init --status --out a", "--out has no effect with"),
+        ("operator snapshot verify a --region b", "unless FILE is"),
         ("completion csh", "bash, zsh, fish"),
         ("man --dir Cargo.toml/man", "cannot create Cargo.toml/man"),
     ] {

@@ -48,6 +48,9 @@ impl Revoke {
         };
         let reach = ask(session, "reach", fields.clone()).await?;
         if reach["open"] == true {
+            if self.since.is_some() {
+                crate::output::print_stderr("warning: --since has no effect on an open incident");
+            }
             return self.resume(session, &reach, &fields).await;
         }
         let is_nothing = |part: &str| items(&reach, part).is_empty();

@@ -33,7 +33,7 @@ pub(crate) struct GenerateRoot {
     #[command(flatten)]
     holder: KeyFlags,
     /// With --key, do not wait for the token. Collect it later with --status --key.
-    #[arg(long, requires = "key")]
+    #[arg(long, requires = "key", conflicts_with_all = ["share", "otp", "init", "generate_otp"])]
     no_wait: bool,
     /// TTL of the token, at most 24h; 1h by default.
     #[arg(long, value_name = "DURATION")]
@@ -140,6 +140,7 @@ impl GenerateRoot {
     ) -> Result<(), Failure> {
         let status = &channel.status;
         if self.status {
+            typed.warn_unused("--status");
             let attempt = channel.session.get(ATTEMPT).await?;
             return match attempt["started"] != true && status["root_token"].is_object() {
                 true => channel.show_token(),

@@ -37,7 +37,7 @@ pub(crate) struct Rekey {
     #[command(flatten)]
     shamir: Shamir,
     /// Keep all named key holders but this one, and add those of --holder.
-    #[arg(long, value_name = "NAME", requires = "named")]
+    #[arg(long, value_name = "NAME", requires = "named", conflicts_with_all = ["recipients", "pgp_keys"])]
     replace: Option<String>,
     /// Verify your new share.
     #[arg(long)]

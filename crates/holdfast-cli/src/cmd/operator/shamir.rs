@@ -63,9 +63,21 @@ impl Shamir {
             true => other.or(own),
             false => own.or(other),
         };
+        let is_repeated = self.shares.and(recovery.recovery_shares).is_some()
+            || self.threshold.and(recovery.recovery_threshold).is_some();
         self.shares = choose(self.shares, recovery.recovery_shares);
         self.threshold = choose(self.threshold, recovery.recovery_threshold);
         let has_own = !self.recipients.is_empty() || !self.pgp_keys.is_empty();
+        if is_repeated || (has_own && !recovery.recovery_pgp_keys.is_empty()) {
+            let verb = if prefers_recovery {
+                "override"
+            } else {
+                "yield to"
+            };
+            print_stderr(&format!(
+                "warning: the --recovery flags {verb} --shares, --threshold and --recipient"
+            ));
+        }
         if !recovery.recovery_pgp_keys.is_empty() && (prefers_recovery || !has_own) {
             (self.recipients, self.pgp_keys) = (Vec::new(), recovery.recovery_pgp_keys);
         }

@@ -91,7 +91,11 @@ pub(crate) fn as_error(failure: Failure) -> Failure {
 impl Fmt {
     pub(crate) fn run(self, out: Output) -> Result<(), Failure> {
         if self.files == [PathBuf::from("-")] {
-            let text = formatted(&input::stdin_text()?, "standard input")?;
+            let given = input::stdin_text()?;
+            let text = formatted(&given, "standard input")?;
+            if self.check {
+                return if text == *given { Ok(()) } else { Err(found()) };
+            }
             return out.document(text.trim_end());
         }
         let mut changed = Vec::new();

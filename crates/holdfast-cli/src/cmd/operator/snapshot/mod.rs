@@ -85,10 +85,10 @@ pub(crate) struct Restore {
     yes: bool,
     /// Restore only the KV secrets at and below this path, such as secret/app. The cluster stays
     /// online, and KV version 2 secrets get their versions and metadata back, and keep newer versions.
-    #[arg(long, value_name = "PATH", conflicts_with = "force")]
+    #[arg(long, value_name = "PATH", conflicts_with = "force", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     path: Option<String>,
     /// With --path: only show what would be restored.
-    #[arg(long, requires = "path")]
+    #[arg(long, requires = "path", conflicts_with = "force")]
     dry_run: bool,
 }
 
