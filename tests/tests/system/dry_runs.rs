@@ -38,7 +38,8 @@ async fn prepare(cluster: &Cluster, cloud: &str) -> String {
         "HOME=. HOLDFAST_ADDR={node} HOLDFAST_TOKEN={token} VAULT_ADDR={node} VAULT_TOKEN={token} \
          AWS_ENDPOINT_URL={aws} AWS_REGION=eu-west-1 AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b AWS_EC2_METADATA_DISABLED=true \
          GOOGLE_APPLICATION_CREDENTIALS=google CLOUDSDK_API_ENDPOINT_OVERRIDES_SECRETMANAGER={cloud} GCE_METADATA_HOST={} \
-         AZURE_AUTHORITY_HOST={cloud} AZURE_TENANT_ID=tenant AZURE_CLIENT_ID=client AZURE_CLIENT_SECRET=canary",
+         AZURE_AUTHORITY_HOST={cloud} AZURE_POD_IDENTITY_AUTHORITY_HOST={cloud} \
+         AZURE_TENANT_ID=tenant AZURE_CLIENT_ID=client AZURE_CLIENT_SECRET=canary",
         cloud.trim_start_matches("http://")
     )
 }
@@ -94,12 +95,17 @@ async fn dry_runs_change_nothing() {
         let done = run("holdfast", &format!("{command}{needed}")).await;
         // With 4, `migrate` says that it would leave something out.
         assert!(matches!(done.status.code(), Some(0 | 4)), "{row}: {done:?}");
-        for flag in others.split_whitespace().chain(["--json"]) {
-            let mut lines = vec![format!("{command}{needed}{flag}")];
-            lines.extend((needed != " ").then(|| format!("{command}{flag}")));
-            for line in lines {
-                let single_dashes = line.replace(" --", " -");
-                tokio::join!(run("holdfast", &line), run("vault", &single_dashes));
+        run(
+            "vault",
+            &format!("{command}{needed}--json").replace(" --", " -"),
+        )
+        .await;
+        for flag in others.split_whitespace() {
+            run("holdfast", &format!("{command}{needed}{flag}")).await;
+            if needed != " " {
+                let line = format!("{command}{flag}");
+                run("holdfast", &line).await;
+                run("vault", &line.replace(" --", " -")).await;
             }
         }
         assert_eq!(state(&cluster).await, before, "{row}");

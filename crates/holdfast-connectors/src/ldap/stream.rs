@@ -51,7 +51,7 @@ async fn connect(
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
     let mut remote = crate::tcp::connect(addresses).await.map_err(failed)?;
     remote.set_nodelay(true).map_err(failed)?;
-    crate::outbound::check_descriptors().map_err(|why| Error::Connect(why.to_string()))?;
+    outbound::check_descriptors().map_err(|why| Error::Connect(why.to_string()))?;
     let (near, far) = UnixStream::pair().map_err(failed)?;
     let mut tasks = JoinSet::new();
     if is_ldaps || server.starttls {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::process::Command;
+use tokio::signal::unix::{SignalKind, signal};
 
 const LEADER_LOSS: &str = include_str!("../../../../chaos/gamedays/leader-loss.toml");
 const MANUAL: &str = include_str!("../../../../docs/operations/game-days.md");
@@ -220,6 +221,8 @@ async fn only_the_namespace_of_a_game_day_is_cleaned_up() {
         "sys/namespaces/gameday",
         "run leaked-credential --confirm test",
     );
+    // With a handler here, the tool cannot inherit from `nohup` that the signal is ignored.
+    let _handler = signal(SignalKind::hangup()).unwrap();
     let mut command = stage.gameday(address, run);
     let mut tool = Process(command.as_std_mut().stdout(Stdio::null()).spawn().unwrap());
     eventually("the namespace", async || {
@@ -228,7 +231,8 @@ async fn only_the_namespace_of_a_game_day_is_cleaned_up() {
     .await;
     tool.signal("HUP");
     tool.signal("HUP");
-    assert_eq!(tool.exit_code().await, Some(1));
+    // 3 if the rehearsal had not begun yet.
+    assert!(matches!(tool.exit_code().await, Some(1 | 3)));
     root.get(route).await.expect(404);
 
     let metadata = json!({ "custom_metadata": { "plan": "gold" } });
