@@ -1,9 +1,9 @@
 //! Key holders in Chromium at the size of a phone, each with a virtual authenticator.
 
+use super::deploy::{save, unseal};
 use crate::recipients::run;
 use crate::secrecy::files_containing;
 use crate::snapshots;
-use crate::ui_deploy::{save, unseal};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures::future::join_all;

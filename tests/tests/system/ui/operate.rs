@@ -1,6 +1,6 @@
 //! The web UI's pages for certificates, transit, credentials, rotation, sync and restores, in a real browser.
 
-use crate::ui_deploy::{ADMIN, download, unseal};
+use super::deploy::{ADMIN, download, unseal};
 use holdfast_databases::DatabaseServer;
 use holdfast_doubles::https::{Double, serve_plain};
 use holdfast_doubles::secret_stores;

@@ -1,5 +1,12 @@
 //! The web UI in a real browser.
 
+mod access;
+mod deploy;
+mod forms;
+mod holders;
+mod moving;
+mod operate;
+
 use holdfast_tests::{Browser, CHROMEDRIVER, Cluster, are_installed};
 use serde_json::json;
 
