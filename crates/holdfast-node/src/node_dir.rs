@@ -53,6 +53,9 @@ pub enum SetupError {
         "{0} has data of a node but no holdfast.toml; restore the file, or empty the directory"
     )]
     NoConfiguration(PathBuf),
+    /// The place of the store has other files.
+    #[error("{0} is not empty; move it away, or choose another --data-dir")]
+    Occupied(PathBuf),
     /// The directory is the `node.data_dir` of a node that has a configuration file elsewhere.
     #[error(
         "{0} is the data directory of a node with a configuration file; start it with --config FILE"
@@ -272,6 +275,11 @@ impl NodeDir {
     pub(crate) fn prepare(&self) -> Result<(), SetupError> {
         if self.has(&self.file("data/store-id"))? {
             return Err(SetupError::NoConfiguration(self.0.clone()));
+        }
+        // A failed join deletes this directory, so all of it must be the node's.
+        let data = self.file("data");
+        if self.has(&data)? && self.at(&data, std::fs::read_dir(&data))?.next().is_some() {
+            return Err(SetupError::Occupied(data));
         }
         let elsewhere = crate::config::data_dir_from_environment().map(|dir| self.0.join(dir));
         if let Some(dir) = elsewhere
@@ -512,6 +520,21 @@ mod tests {
         assert!(matches!(again, Err(SetupError::NoConfiguration(_))));
         dir.reset().unwrap();
         dir.create_cluster(&address, "", &[]).unwrap();
+    }
+
+    #[test]
+    fn unreadable_and_foreign_files_prevent_a_new_node() {
+        let parent = tempfile::tempdir().unwrap();
+        let dir = NodeDir::new(parent.path());
+        std::fs::create_dir_all(dir.file("data/photos")).unwrap();
+        assert!(matches!(dir.prepare(), Err(SetupError::Occupied(_))));
+        // A link to itself gives an error other than "not found", also to root.
+        for name in ["holdfast.toml", "joining.json", "data/store-id"] {
+            std::os::unix::fs::symlink(dir.file(name), dir.file(name)).unwrap();
+        }
+        assert!(matches!(dir.config(), Err(SetupError::File { .. })));
+        assert!(matches!(dir.is_joining(), Err(SetupError::File { .. })));
+        assert!(matches!(dir.prepare(), Err(SetupError::File { .. })));
     }
 
     #[test]
