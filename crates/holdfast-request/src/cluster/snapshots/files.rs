@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// End of the names of files that are being written.
-const UNFINISHED: &str = ".part";
+pub(super) const UNFINISHED: &str = ".part";
 /// Maximum size of an uploaded snapshot in bytes.
 const UPLOAD_BYTES_MAX: u64 = 1024 * 1024 * 1024 * 1024;
 /// Most bytes of it that are written at once.

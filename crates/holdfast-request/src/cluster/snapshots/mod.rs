@@ -274,7 +274,13 @@ fn not_restored(base: &Base, why: RestoreError) -> Refusal {
 
 /// Deletes all but the newest old states.
 fn forget_old_states(directory: &Path) -> std::io::Result<()> {
-    let names = files::list(directory, OLD_STATE)?;
+    let mut names = files::list(directory, OLD_STATE)?;
+    // An operator's copy, such as `before-restore-7.snapshot.keep`, neither counts nor is deleted.
+    names.retain(|name| {
+        let name = name[OLD_STATE.len()..].trim_end_matches(files::UNFINISHED);
+        let index = name.strip_suffix(".snapshot");
+        index.is_some_and(|index| index.parse::<u64>().is_ok())
+    });
     let mut outdated = files::outdated(names, OLD_STATES_MAX).into_iter();
     outdated.try_for_each(|name| std::fs::remove_file(directory.join(name)))
 }
@@ -295,4 +301,20 @@ async fn blocking<T: Send + 'static>(
 ) -> Result<T, Refusal> {
     let done = tokio::task::spawn_blocking(work).await;
     done.map_err(|_| Refusal::Internal("a blocking task ended early"))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_the_oldest_own_state_is_forgotten() {
+        let dir = tempfile::tempdir().unwrap();
+        let own = (5..=10).map(|index| format!("{index}.snapshot"));
+        let names = own.chain(["notes", "1.snapshot.keep"].map(str::to_owned));
+        let files = Vec::from_iter(names.map(|it| dir.path().join(format!("before-restore-{it}"))));
+        for file in &files {
+            std::fs::write(file, "").unwrap();
+        }
+        super::forget_old_states(dir.path()).unwrap();
+        assert!(!files[0].exists() && files[1..].iter().all(|file| file.exists()));
+    }
 }
