@@ -25,8 +25,8 @@ pub(crate) fn with_remedy(reason: &str, node: u64) -> String {
         format!("operator members replace {node}")
     };
     format!(
-        "{reason}; replace it: empty its data directory, run `holdfast {command}` against another node, and start this one \
-         with the command that it prints. If the other nodes have no quorum, keep the directory"
+        "{reason}; keep its data directory unless the other nodes have a quorum. If they have, replace it: empty its data \
+         directory, run `holdfast {command}` against another node, and start this one with the command that it prints"
     )
 }
 

@@ -84,8 +84,8 @@ pub(crate) enum Found {
     Journal(Journal, Kept),
     /// There is no file.
     Nothing,
-    /// The file has no intact mark of this store.
-    Damaged,
+    /// The file has no intact mark of this store. It may have one of another.
+    Damaged(Option<StoreId>),
 }
 
 impl Journal {
@@ -130,11 +130,12 @@ impl Journal {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::Nothing),
             Err(error) => return Err(error),
         };
-        Ok(match kept(&read_whole(&*file)?, store_id) {
+        let content = read_whole(&*file)?;
+        Ok(match kept(&content, store_id) {
             Some((kept, generation)) => {
                 Found::Journal(Self::new(file, store_id, generation + 1, room), kept)
             }
-            None => Found::Damaged,
+            None => Found::Damaged(slots(&content).next().map(|slot| slot.store_id)),
         })
     }
 

@@ -31,7 +31,7 @@ impl Files {
         let path = self.dir.path().join("journal");
         match Journal::load(&self.disk, &path, ID, ROOM).unwrap() {
             Found::Journal(_, kept) => Some(kept),
-            Found::Nothing | Found::Damaged => None,
+            Found::Nothing | Found::Damaged(_) => None,
         }
     }
 

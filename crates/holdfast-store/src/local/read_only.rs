@@ -32,8 +32,11 @@ pub fn read_row(dir: &Path, key: &[u8]) -> Result<Option<Row>, StorageFault> {
     let Some(number) = current_generation(&local, &root)? else {
         return Ok(None);
     };
+    // Even a read-only open would create the directory.
+    let dir = root.join(number.to_string());
+    std::fs::metadata(&dir).map_err(|error| failed("finding the state", &error))?;
     let tuning = tuning::state_options(&local.options, &local.cache);
-    let row = DB::open_for_read_only(&tuning, root.join(number.to_string()), false)
+    let row = DB::open_for_read_only(&tuning, dir, false)
         .and_then(|db| db.get(key))
         .map_err(|error| failed("reading the state", &error))?;
     row.as_deref().map(Row::decode).transpose()

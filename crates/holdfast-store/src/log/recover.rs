@@ -40,7 +40,7 @@ pub(crate) fn recover(
     let quarantine = compare(&found, mark);
     let durable = match &found {
         Found::Journal(_, kept) => kept.durable().batch,
-        Found::Nothing | Found::Damaged => 0,
+        Found::Nothing | Found::Damaged(_) => 0,
     };
     let (table, loaded, journal) = match (found, &quarantine) {
         (Found::Journal(mut journal, kept), None) => {
@@ -116,7 +116,10 @@ fn compare(found: &Found, mark: Mark) -> Option<Quarantine> {
             kept.gap_after?
         ),
         Found::Nothing => "the watermark file is missing".to_owned(),
-        Found::Damaged => "the watermark file is damaged".to_owned(),
+        Found::Damaged(Some(id)) => {
+            format!("the watermark file has the ID {id}, but store-id has another")
+        }
+        Found::Damaged(None) => "the watermark file is damaged".to_owned(),
     };
     Some(Quarantine::lost(&what))
 }

@@ -76,10 +76,12 @@ fn wrong_pointer_or_manifest_deletes_no_table() {
             Some(content) => fs::write(at(name), content).unwrap(),
             None => fs::remove_file(at(name)).unwrap(),
         }
+        let _may_fail = holdfast_store::read_row(dir.path(), b"a");
         match open(dir.path(), &options()) {
             Ok(stores) => assert!(stores.quarantine.is_some(), "{name}"),
             Err(error) => assert!(matches!(error, OpenError::Corrupt(_)), "{name}: {error}"),
         }
+        assert!(!at("state/3").exists());
         assert_eq!(tables_of(&at("state/1")), tables, "{name}");
         fs::write(at(name), original).unwrap();
         let stores = open_at(dir.path());
@@ -159,4 +161,15 @@ fn suspect_directory_has_its_log_read() {
     simulated.disk.kill(0);
     assert!(simulated.disk.flip_log_entry(2));
     assert!(simulated.open().damage.unwrap().is_damage());
+}
+
+#[test]
+fn wrong_store_id_is_reported_with_the_right_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let id = open_at(dir.path()).store_id.to_string();
+    let file = dir.path().join("store-id");
+    let text = fs::read_to_string(&file).unwrap();
+    let other = holdfast_types::StoreId([7; 16]).to_string();
+    fs::write(&file, text.replace(&id, &other)).unwrap();
+    assert!(open_at(dir.path()).quarantine.unwrap().what.contains(&id));
 }
