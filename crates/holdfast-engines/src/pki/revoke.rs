@@ -292,13 +292,16 @@ fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn rotate(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let mut reply = Reply::json(json!({ "success": true }));
-    reply.warnings = crl::rebuild_all(ctx)?;
-    Ok(reply)
+    crl::rebuild_all(ctx).map(rotated)
 }
 
 fn rotate_deltas(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let mut reply = Reply::json(json!({ "success": true }));
-    reply.warnings = crl::rebuild_deltas(ctx)?;
-    Ok(reply)
+    crl::rebuild_deltas(ctx).map(rotated)
+}
+
+/// Each warning is about a list that was not built.
+fn rotated(warnings: Vec<String>) -> Reply {
+    let mut reply = Reply::json(json!({ "success": warnings.is_empty() }));
+    reply.warnings = warnings;
+    reply
 }

@@ -83,6 +83,10 @@ async fn stuck_crl_is_reported_until_it_is_built() {
         }
         assert!(parked().await.contains(why));
         assert_eq!(entries(&cluster).await, 1);
+        if field == "max_crl_entries" {
+            let rotated = cluster.post("pki/crl/rotate", json!({})).await;
+            assert_eq!(rotated.data.unwrap()["success"], false);
+        }
 
         cluster.post(path, json!({ field: repaired })).await;
         assert_eq!(entries(&cluster).await, 3);
