@@ -7,15 +7,20 @@ use holdfast_tests::{Cluster, Http, binary, client_program, eventually};
 use serde_json::json;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 use tokio::task::JoinHandle;
 
 /// The newest format of the previous release.
 const RELEASE_FORMAT: u32 = 12;
+/// The writers' period while a node is replaced, and at other times, when they would only slow down the test.
+const BUSY_PERIOD: Duration = Duration::from_millis(50);
+const CALM_PERIOD: Duration = Duration::from_millis(500);
 
 /// A client that writes numbered secrets and reads them back. It prefers one node.
 struct Writer {
     node: usize,
     written: Arc<AtomicU64>,
+    is_busy: Arc<AtomicBool>,
     task: JoinHandle<()>,
 }
 
@@ -29,11 +34,15 @@ impl Writer {
         let client = client.build().expect("a client");
         let written = Arc::new(AtomicU64::new(0));
         let count = Arc::clone(&written);
+        let is_busy = Arc::new(AtomicBool::new(false));
+        let busy = Arc::clone(&is_busy);
         let task = tokio::spawn(async move {
-            // The period bounds the load, and leaves the processors to the other tests.
-            let mut ticks = tokio::time::interval(std::time::Duration::from_millis(50));
+            let mut ticks = tokio::time::interval(BUSY_PERIOD);
             while !stop.load(Ordering::Relaxed) {
                 ticks.tick().await;
+                if !busy.load(Ordering::Relaxed) {
+                    ticks.reset_after(CALM_PERIOD);
+                }
                 let n = count.load(Ordering::Relaxed);
                 let (path, body) = (format!("load/data/{node}/{n}"), json!({"data": {"n": n}}));
                 client.write(&path, body).await.expect("no write fails");
@@ -49,6 +58,7 @@ impl Writer {
         Self {
             node,
             written,
+            is_busy,
             task,
         }
     }
@@ -64,12 +74,17 @@ impl Writer {
 }
 
 async fn upgrade(cluster: &mut Cluster, id: usize, writers: &[Writer]) {
+    for writer in writers {
+        writer.is_busy.store(true, Ordering::Relaxed);
+    }
+    writers[id - 1].makes_progress().await;
     cluster.node(id).stop();
     cluster.node(id).binary = binary();
     cluster.start(id).await;
     cluster.unseal(id).await;
     for writer in writers {
         writer.makes_progress().await;
+        writer.is_busy.store(false, Ordering::Relaxed);
     }
 }
 
