@@ -85,10 +85,6 @@ pub(crate) fn foreign(places: &Places) -> Command {
 /// Cargo without RocksDB, for commands that do not link it.
 pub(crate) fn plain(places: &Places) -> Command {
     let mut command = foreign(places);
-    // CI compiles each crate once.
-    if env::var_os("CI").is_some() {
-        command.env("CARGO_INCREMENTAL", "0");
-    }
     command.env("CARGO_TARGET_DIR", &places.target);
     places.checkout.configure(&mut command);
     command

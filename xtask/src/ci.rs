@@ -87,7 +87,7 @@ struct Ci {
     places: Places,
     /// The tests, once a step has built them.
     suite: Option<Suite>,
-    /// The simulator with the seeded bugs, once a step has built it.
+    /// The simulator, once a step has built it.
     simulator: Option<PathBuf>,
     count: Count,
     is_full: bool,
@@ -380,7 +380,8 @@ impl Ci {
     fn simulator(&mut self) -> Result<PathBuf> {
         let program = match self.simulator.take() {
             Some(program) => program,
-            None => sim::build_with_mutants(&self.places, Profile::Dev)?,
+            None if self.is_full => sim::build_with_mutants(&self.places, Profile::Dev)?,
+            None => sim::build_beside_tests(&self.places)?,
         };
         Ok(self.simulator.insert(program).clone())
     }
@@ -414,7 +415,7 @@ impl Ci {
     }
 
     fn mutants(&mut self, progress: &mut Progress) -> Result<String> {
-        let program = self.simulator()?;
+        let program = sim::build_with_mutants(&self.places, Profile::Dev)?;
         sim::ci_mutants(&self.places, &program, progress)
     }
 

@@ -65,6 +65,16 @@ pub(crate) fn build(places: &Places, profile: Profile) -> Result<PathBuf> {
     Ok(places.built(PROGRAM, profile))
 }
 
+/// Builds the simulator without replacing the one that running tests use, and checks that the seeded bugs still apply.
+pub(crate) fn build_beside_tests(places: &Places) -> Result<PathBuf> {
+    add_mutants(places)?;
+    let places = Places {
+        target: places.target.join("sim"),
+        ..places.clone()
+    };
+    build(&places, Profile::Dev)
+}
+
 /// Searches for every seeded bug. Writes the results to `into`, in the format that `holdfast-chaos sweep --mutants`
 /// reads.
 pub(crate) fn find_all_mutants(program: &Path, into: File) -> Command {
