@@ -142,6 +142,7 @@ servers | /*)
 /usr/bin/swtpm swtpm
 /usr/bin/tpm2_activatecredential tpm2-tools
 /usr/bin/chromedriver chromium-driver
+/usr/lib/chromium/chromium-headless-shell chromium-headless-shell
 /usr/bin/prometheus prometheus
 /usr/bin/amtool prometheus-alertmanager
 /usr/sbin/nft nftables

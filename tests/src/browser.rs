@@ -14,6 +14,8 @@ use tempfile::TempDir;
 
 /// Chromium's driver, from Debian's package `chromium-driver`.
 pub const CHROMEDRIVER: &str = "/usr/bin/chromedriver";
+/// Chromium's engine alone, which needs less than half the processor time. The script in `/usr/bin` would leave it running.
+const HEADLESS_SHELL: &str = "/usr/lib/chromium/chromium-headless-shell";
 /// The name under which WebDriver returns the id of an element.
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
 const WAIT: Duration = Duration::from_secs(30);
@@ -87,10 +89,14 @@ impl Browser {
             _driver: Process(driver),
             _profile: profile,
         };
-        let options = json!({ "args": [
+        let mut options = json!({ "args": [
             "--headless=new", "--no-sandbox", "--disable-dev-shm-usage", "--window-size=1280,900",
             "--disable-gpu", "--no-proxy-server", "--host-resolver-rules=MAP *.test 127.0.0.1",
         ] });
+        // A phone needs the whole browser, for its certificate warnings and its rules for passkeys.
+        if !is_phone && Path::new(HEADLESS_SHELL).exists() {
+            options["binary"] = HEADLESS_SHELL.into();
+        }
         let wanted = json!({ "capabilities": { "alwaysMatch": {
             "acceptInsecureCerts": !is_phone,
             "goog:chromeOptions": options, "goog:loggingPrefs": { "browser": "ALL", "performance": if is_phone { "ALL" } else { "OFF" } },

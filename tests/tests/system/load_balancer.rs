@@ -356,7 +356,7 @@ async fn unexpected_proxy_header_is_logged_once_with_the_setting() {
     if !are_installed(&[HAPROXY]) {
         return;
     }
-    let cluster = Cluster::ready_for_load(3).await;
+    let cluster = Cluster::configured_for_load(3).made_ready().await;
     let balancer = Balancer::start(&cluster, "passthrough.cfg");
     balancer.wait_for("nodes/node1 is DOWN").await;
     let warnings = || {
