@@ -414,6 +414,7 @@ async fn run_faults(cluster: &Cluster, faults: &mut Faults, rng: &Rng, options: 
         others.spawn(expiry::run(cluster.clone()));
     }
     let until = Instant::now() + options.fault_duration * geography.pace();
+    faults.flip_bit_first().await;
     while Instant::now() < until {
         faults.step().await;
         supervise(cluster, faults).await;

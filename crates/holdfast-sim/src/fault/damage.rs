@@ -1,13 +1,34 @@
 //! Failed reads and damaged rows.
 
-use super::Faults;
+use super::{Faults, Kind};
 use holdfast_machine::{Replica as _, Space};
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 /// Time after a bit flip has ended in which a snapshot can carry the damage unnoticed, in nanoseconds.
 const LATENT_NS: u64 = 1_500_000_000;
+/// One of this many seeds begins with a bit flip.
+const FIRST_FLIP_SEEDS: u64 = 8;
 
 impl Faults {
+    /// In some runs, flips a bit before any other fault. Among other faults, so few writes succeed that the absent node
+    /// rarely needs a snapshot.
+    pub(crate) async fn flip_bit_first(&mut self) {
+        let is_chosen = self.cluster.setup.seed % FIRST_FLIP_SEEDS == FIRST_FLIP_SEEDS - 1;
+        if !is_chosen || self.options.read_leases || self.options.lying_disks {
+            return;
+        }
+        let (ids, leader) = (self.cluster.ids(), self.cluster.leader());
+        if let Some(follower) = ids.into_iter().find(|id| Some(*id) != leader) {
+            self.begin(Kind::BitFlip(follower)).await;
+        }
+        if let Some(flip) = self.active.pop() {
+            tokio::time::sleep_until(flip.until).await;
+            self.end(flip).await;
+            tokio::time::sleep(Duration::from_nanos(LATENT_NS)).await;
+        }
+    }
+
     pub(super) async fn fail_read(&self, id: u64, at: usize) {
         let nth = self.rng.number(0..50);
         self.with_node(id, |node| _ = node.disk.fail_read(Some(nth)));
