@@ -182,6 +182,10 @@ moto)
 go)
   # Older ones cannot build Vault's client.
   go env GOVERSION | grep -E "^go1\.(2[3-9]|[3-9][0-9])" || fail "Go 1.23 or newer is not installed"
+  # Fills Go's cache, which takes minutes that would count against the time limit of a test.
+  for module in clients/go plugins/database; do
+    go -C "$(dirname "$0")/../tests/$module" list -mod=readonly -export . >/dev/null
+  done
   command -v go
   ;;
 oidc-provider)
