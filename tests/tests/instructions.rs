@@ -109,6 +109,9 @@ async fn start() -> (Cluster, PathBuf) {
     let counted = [HTTP, APPLY, LOG, PROPOSE];
     launcher.extend(counted.map(|function| format!("--toggle-collect=*{function}")));
     cluster.node(1).launcher = launcher;
+    // Its writes would count for whichever requests run at that time.
+    let no_probe = ("HOLDFAST_TELEMETRY_PROBE".into(), "false".into());
+    cluster.node(1).variables.push(no_probe);
     cluster.node(1).start();
     let http = cluster.http(1);
     until("the server to start", SLOW, || async {
