@@ -107,7 +107,14 @@ impl Cause {
             "too many open files",
             "cannot allocate memory",
         ];
-        const IO: [&str; 3] = ["io error", "os error", "input/output error"];
+        const IO: [&str; 5] = [
+            "io error",
+            "os error",
+            "os { code:",
+            "input/output error",
+            // RocksDB's guess when a file opens only at the second attempt.
+            "direct i/o is not supported",
+        ];
         let text = text.to_lowercase();
         let has = |any: &[&str]| any.iter().any(|words| text.contains(words));
         if has(&EXHAUSTED) {

@@ -329,6 +329,8 @@ mod tests {
             "IO error: While pread: 000008.sst: Stale file handle",
             "Corruption: IO error: Input/output error. The file MANIFEST-000005 may be corrupted",
             "current: Permission denied (os error 13)",
+            "Invalid argument: Direct I/O is not supported by the specified DB.",
+            "Failed to create RocksDB directory: `Os { code: 17, kind: AlreadyExists }`.",
         ] {
             assert!(matches!(of(text), OpenError::Io(_)), "{text}");
         }
