@@ -478,12 +478,10 @@ pub(crate) async fn elect_sole_voter(inner: &Inner) {
     let until = Instant::now() + inner.timing.failover();
     let mut metrics = raft.metrics();
     while !metrics.borrow_watched().state.is_leader() {
-        if tokio::time::timeout_at(until, metrics.changed())
-            .await
-            .is_err()
-        {
+        // The channel closes if Raft stops, for example because it cannot save the vote.
+        let Ok(Ok(())) = tokio::time::timeout_at(until, metrics.changed()).await else {
             return;
-        }
+        };
     }
     let last = inner.log.bounds().last.unwrap_or(0);
     let left = until.saturating_duration_since(Instant::now());
