@@ -85,6 +85,25 @@ async fn leader_replaces_a_snapshot_whose_damage_is_not_in_its_state() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn damaged_log_entry_stops_only_the_leader_that_has_it() {
+    let mut cluster = with_absent_follower(Cluster::memory(3)).await;
+    let index = cluster.node(1).inner.log.bounds().last.unwrap();
+    cluster.put(1, "later", 1).await;
+    // Now the entry is only on its disk.
+    restart(&mut cluster, 1).await;
+    cluster.lead(1).await;
+    assert!(cluster.disk(1).flip_log_entry(index));
+    cluster.start(3).await;
+    let stopped = tokio::time::timeout(SOON, cluster.node(1).fatal());
+    stopped.await.unwrap();
+    restart(&mut cluster, 1).await;
+    assert!(is_quarantined(&cluster, 1));
+    cluster.put(3, "after", 1).await;
+    assert_eq!(cluster.get(3, "cold").await, Ok(Some(7)));
+    cluster.down().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn node_returns_after_a_read_error_but_not_after_damage() {
     let mut cluster = Cluster::memory(3).up().await;
     cluster.put(2, "cold", 7).await;
