@@ -475,3 +475,31 @@ async fn restored_path_can_begin_with_a_namespace() {
     run(&["restore", text(&file), "--path", "child/kv"]);
     assert_eq!(root.get("child/kv/a").await.body["data"]["type"], "kv");
 }
+
+#[tokio::test]
+async fn save_that_meets_damage_leaves_no_file_and_says_where_to_look() {
+    let mut cluster = Cluster::ready(1).await;
+    // The middle of the table then has no row that the request itself needs.
+    for number in 0..9 {
+        put(&cluster.root(1), &number.to_string(), &"x".repeat(45_000)).await;
+    }
+    cluster.node(1).stop();
+    let data = cluster.node(1).data.clone();
+    let files = std::fs::read_dir(data.join("state/1")).unwrap();
+    let files = files.map(|file| file.unwrap().path());
+    let table = files.max_by_key(|file| file.metadata().unwrap().len());
+    let table = table.unwrap();
+    let mut bytes = std::fs::read(&table).unwrap();
+    bytes[200_000] ^= 1;
+    std::fs::write(&table, bytes).unwrap();
+    std::fs::write(data.join("suspect"), "").unwrap();
+    cluster.start(1).await;
+    cluster.unseal(1).await;
+
+    let (file, token) = (cluster.dir().join("saved"), &cluster.keys.root_token);
+    let failed = snapshot(&cluster, 1, token, &["save", text(&file)]);
+    assert!(!failed.status.success() && !file.exists(), "{failed:?}");
+    let said = String::from_utf8_lossy(&failed.stderr);
+    assert!(said.contains("holdfast operator check"), "{said}");
+    assert!(!said.contains("carried out"), "{said}");
+}

@@ -4,6 +4,7 @@ mod s3;
 mod schedule;
 mod secrets;
 
+use crate::cli::EXIT_REFUSED;
 use crate::cmd::ceremony::describe::grouped;
 use crate::failure::{Failure, cannot};
 use crate::input;
@@ -12,7 +13,7 @@ use crate::output::{plain_text, print_stderr};
 use crate::session::Session;
 use clap::{Args, Subcommand};
 use holdfast_barrier::snapshot::{Snapshot, SnapshotEnd, SnapshotError, SnapshotHeader};
-use holdfast_client::{FileBody, Request};
+use holdfast_client::{CallError, FileBody, Request};
 use holdfast_types::rfc3339;
 use serde_json::{Map, Value as Json, json};
 use std::fs::File;
@@ -170,12 +171,13 @@ impl OneFile {
         mut file: &File,
     ) -> Result<Map<String, Json>, Failure> {
         let failed = cannot("write", &self.file);
-        let mut download = session.client.download("sys/storage/raft/snapshot").await?;
+        let download = session.client.download("sys/storage/raft/snapshot").await;
+        let mut download = download.map_err(cut_short)?;
         let (copy, mut to_verify) = std::io::pipe().map_err(failed)?;
         let verifier = tokio::task::spawn_blocking(|| Snapshot::check(BufReader::new(copy)));
         let mut progress = Progress::new("received", None);
         let mut length = 0;
-        while let Some(part) = download.next().await? {
+        while let Some(part) = download.next().await.map_err(cut_short)? {
             file.write_all(&part).map_err(failed)?;
             // If the verifier has stopped, its result says why.
             drop(to_verify.write_all(&part));
@@ -190,6 +192,17 @@ impl OneFile {
             length,
         ))
     }
+}
+
+/// A node that cannot read a row has already begun its response, so it can only close the connection.
+fn cut_short(error: CallError) -> Failure {
+    let CallError::NoAnswer { address, source } = &error else {
+        return error.into();
+    };
+    let hint = "The connection failed, or the node cannot read its data: see its log and `holdfast operator check`. Try another node.";
+    let what = format!("{address} did not send the whole snapshot");
+    let failure = Failure::caused_by(&what, source).with_hint(hint);
+    failure.with_vault_code(EXIT_REFUSED)
 }
 
 impl Restore {
