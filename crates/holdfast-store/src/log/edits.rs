@@ -17,6 +17,8 @@ pub(crate) struct Encoded(pub(crate) Vec<u8>);
 
 impl Encoded {
     fn add(&mut self, kind: u8, parts: &[&[u8]]) {
+        let bytes: usize = parts.iter().map(|part| size_of::<u32>() + part.len()).sum();
+        self.0.reserve(1 + bytes);
         self.0.push(kind);
         for part in parts {
             let len = u32::try_from(part.len()).expect("the queue limits the size of entries");
