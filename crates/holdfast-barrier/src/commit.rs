@@ -61,6 +61,15 @@ impl Txn {
     }
 }
 
+/// A read commits nothing, and a span would be a noticeable part of its cost.
+fn commit_span(txn: &Txn) -> tracing::Span {
+    if txn.has_writes() {
+        tracing::info_span!(target: "trace", "commit")
+    } else {
+        tracing::Span::none()
+    }
+}
+
 impl Barrier {
     /// Commits the transaction, if nothing that it read has changed. It ignores reservations.
     ///
@@ -71,9 +80,10 @@ impl Barrier {
         txn: Txn,
         deadline: Duration,
     ) -> impl Future<Output = Result<Committed, CommitError>> {
+        let span = commit_span(&txn);
         let proposed = self.propose(txn, deadline, false);
         let committed = proposed.map(|done| done?.or(Err(CommitError::Conflict)));
-        committed.instrument(tracing::info_span!(target: "trace", "commit"))
+        committed.instrument(span)
     }
 
     /// Like [`Barrier::commit`], for a caller that waits for its turn if keys are contended.
@@ -85,7 +95,7 @@ impl Barrier {
         txn: Txn,
         deadline: Duration,
     ) -> impl Future<Output = Result<Result<Committed, Contended>, CommitError>> {
-        let span = tracing::info_span!(target: "trace", "commit");
+        let span = commit_span(&txn);
         self.propose(txn, deadline, true).instrument(span)
     }
 
