@@ -29,6 +29,8 @@ const HTTP: &str = "holdfast_api::http_front::HttpFront::serve::{{closure}}";
 const REQUEST: &str = "holdfast_request::core::Core>::handle_traced::{{closure}}";
 const APPLY: &str = "holdfast_store::state::store::StateStore::apply";
 const LOG: &str = "holdfast_store::log::committer::Committer::write";
+/// Runs within `REQUEST`, but once per interval, so more often if the requests are slow.
+const QUOTA_REFRESH: &str = "holdfast_request::features::quotas::read_quotas";
 /// Valgrind also counts its calls from background work, but not the instructions of those. So they measure allocations.
 const ALLOCATE: &str = "__rust_alloc";
 const ALLOCATE_INSTRUCTIONS: u64 = 8;
@@ -179,7 +181,10 @@ fn per_request(busy: &Profile, idle: &Profile) -> [(&'static str, u64); 6] {
         ("apply", instructions(APPLY)),
         ("http", instructions(HTTP) - instructions(REQUEST)),
         ("log", instructions(LOG)),
-        ("request", instructions(REQUEST)),
+        (
+            "request",
+            instructions(REQUEST) - instructions(QUOTA_REFRESH),
+        ),
         ("syncs", calls("fdatasync") + calls("fsync")),
     ]
 }
