@@ -50,11 +50,14 @@ impl Side {
     }
 
     fn expand(&self, text: &str) -> String {
-        self.variables
-            .iter()
-            .fold(text.to_owned(), |text, (name, value)| {
-                text.replace(&format!("${{{name}}}"), &value.replace('\n', "\\n"))
-            })
+        let mut text = text.to_owned();
+        for (name, value) in &self.variables {
+            let reference = format!("${{{name}}}");
+            if text.contains(&reference) {
+                text = text.replace(&reference, &value.replace('\n', "\\n"));
+            }
+        }
+        text
     }
 }
 
