@@ -31,9 +31,14 @@ for argument; do
 done
 "#;
 /// The name of each wrapper and its last line. `cargo clippy` would use one wrapper for all checkouts.
-const COMPILERS: [(&str, &str); 2] = [
+const COMPILERS: [(&str, &str); 3] = [
     ("rustc", r#"exec "$@""#),
     ("clippy", r#"exec clippy-driver "$@" -D warnings"#),
+    // Set for cargo itself, the variable would make it compile most dependencies again.
+    (
+        "rustdoc",
+        r#"RUSTC_BOOTSTRAP=1 exec rustdoc "$@" -D warnings -Z unstable-options --check"#,
+    ),
 ];
 /// The directories of a profile that have files of workspace crates.
 const RESULTS: [&str; 4] = [".fingerprint", "build", "deps", "examples"];
@@ -96,6 +101,14 @@ impl Checkout {
     /// Makes a configured `cargo check` run clippy, with warnings as errors.
     pub(crate) fn use_clippy(&self, cargo: &mut Command) {
         cargo.env("RUSTC_WORKSPACE_WRAPPER", self.home.join("clippy"));
+    }
+
+    /// Makes a configured `cargo doc` run rustdoc's lints, with warnings as errors. It writes no pages, which take most of
+    /// the time.
+    pub(crate) fn lint_docs(&self, cargo: &mut Command) {
+        // rustdoc needs the metadata of all crates, which clippy has already made.
+        self.use_clippy(cargo);
+        cargo.env("RUSTDOC", self.home.join("rustdoc"));
     }
 
     fn register(&self, root: &Path) -> std::io::Result<()> {

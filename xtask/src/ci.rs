@@ -51,7 +51,7 @@ const STEPS: [Step; 21] = [
         "package the SDK, test its documentation",
         Ci::doctests,
     ),
-    ("docs", "build the crates' documentation", Ci::docs),
+    ("docs", "check the crates' documentation", Ci::docs),
     ("sim", "run simulations, check determinism", Ci::sim),
 ];
 
@@ -342,21 +342,10 @@ impl Ci {
     }
 
     fn docs(&mut self, progress: &mut Progress) -> Result<String> {
-        // rustdoc merges each crate into the old search index, which doubles its time.
-        let old = self.places.target.join("doc");
-        if old.exists() {
-            std::fs::remove_dir_all(old).context("cannot delete the old documentation")?;
-        }
-        let flags = r#"--config build.rustdocflags=["-D","warnings"]"#;
         let args = "doc --locked --workspace --no-deps --document-private-items";
         let mut command = cargo::ready(&self.places, Need::Optimised)?;
-        // rustdoc needs the metadata of all crates, which clippy has already made.
-        self.places.checkout.use_clippy(&mut command);
-        check(
-            progress,
-            "docs",
-            command.args(flags.split(' ')).args(args.split(' ')),
-        )
+        self.places.checkout.lint_docs(&mut command);
+        check(progress, "docs", command.args(args.split(' ')))
     }
 
     fn doctests(&mut self, progress: &mut Progress) -> Result<String> {
