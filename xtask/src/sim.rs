@@ -17,7 +17,7 @@ use crate::places::Places;
 use crate::{checkout, sources};
 
 /// The simulator.
-const PROGRAM: &str = "holdfast-sim";
+pub(crate) const PROGRAM: &str = "holdfast-sim";
 /// In the dev profile, optimizes the crates in which simulations spend most of their time. openraft is generic, so it is
 /// compiled in `holdfast-consensus`.
 const HOT_CRATES: [&str; 3] = ["holdfast-check", "holdfast-consensus", "holdfast-sim"];
@@ -57,22 +57,31 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<ExitCode> {
 
 /// Builds the simulator. Returns its path.
 pub(crate) fn build(places: &Places, profile: Profile) -> Result<PathBuf> {
-    let mut args = format!("--workspace --bin {PROGRAM}");
+    let args = with_hot_crates(format!("--workspace --bin {PROGRAM}"));
+    cargo::build(places, "simulator", &args, profile)?;
+    Ok(places.built(PROGRAM, profile))
+}
+
+/// Adds the settings that optimize [`HOT_CRATES`] to cargo's arguments.
+pub(crate) fn with_hot_crates(mut args: String) -> String {
     for name in HOT_CRATES {
         args.extend(HOT_SETTINGS.map(|it| format!(" --config profile.dev.package.{name}.{it}")));
     }
-    cargo::build(places, "simulator", &args, profile)?;
-    Ok(places.built(PROGRAM, profile))
+    args
+}
+
+/// Has a target directory of its own, so that a build with [`HOT_CRATES`] replaces no program that tests use.
+pub(crate) fn places_beside_tests(places: &Places) -> Places {
+    Places {
+        target: places.target.join("sim"),
+        ..places.clone()
+    }
 }
 
 /// Builds the simulator without replacing the one that running tests use, and checks that the seeded bugs still apply.
 pub(crate) fn build_beside_tests(places: &Places) -> Result<PathBuf> {
     add_mutants(places)?;
-    let places = Places {
-        target: places.target.join("sim"),
-        ..places.clone()
-    };
-    build(&places, Profile::Dev)
+    build(&places_beside_tests(places), Profile::Dev)
 }
 
 /// Searches for every seeded bug. Writes the results to `into`, in the format that `holdfast-chaos sweep --mutants`

@@ -13,6 +13,7 @@ use crate::cargo::{self, Profile};
 use crate::child::Progress;
 use crate::places::Places;
 use crate::rocksdb::Need;
+use crate::sim;
 use crate::workspace::{Package, TargetKind, TestTarget, Workspace};
 
 /// The package that starts servers, and has the system tests.
@@ -148,6 +149,27 @@ pub(super) fn selected(
         TargetKind::Integration => format!(" --test {}", target.name),
     }));
     list(places, workspace, &compile(places, need, &args, progress)?)
+}
+
+/// Replaces the tests that simulate clusters with builds of them that are optimized like the simulator.
+pub(super) fn optimize_simulations(
+    places: &Places,
+    tests: &mut [Test],
+    progress: &mut Progress,
+) -> Result<()> {
+    let (workspace, name) = (Workspace::read(places)?, sim::PROGRAM);
+    let packages = workspace.select(name);
+    let args = sim::with_hot_crates(format!(
+        "test --no-run {packages} --bin {name} --test seeds"
+    ));
+    let places = sim::places_beside_tests(places);
+    let artifacts = compile(&places, Some(Need::Optimised), &args, progress)?;
+    for optimized in list(&places, &workspace, &artifacts)?.tests {
+        if let Some(test) = tests.iter_mut().find(|it| it.id() == optimized.id()) {
+            *test = optimized;
+        }
+    }
+    Ok(())
 }
 
 /// Runs cargo, and returns its messages about the files that it built or found up to date.

@@ -222,7 +222,8 @@ impl Suite {
         progress: &mut Progress,
     ) -> Result<String> {
         let (all, (file, server)) = (self.tests(false), self.record());
-        let rest = parts::second_part(&file, &all, &server)?;
+        let mut rest = parts::second_part(&file, &all, &server)?;
+        build::optimize_simulations(&self.places, &mut rest, progress)?;
         let (before, now) = (all.len() - rest.len(), rest.len());
         count.passed += before;
         self.built
