@@ -375,8 +375,9 @@ impl Ci {
         Ok(self.simulator.insert(program).clone())
     }
 
-    fn compile(&mut self, _: &mut Progress) -> Result<String> {
-        self.suite().map(|_| String::new())
+    fn compile(&mut self, progress: &mut Progress) -> Result<String> {
+        self.suite()?.optimize_simulations(progress)?;
+        Ok(String::new())
     }
 
     fn tests(&mut self, progress: &mut Progress) -> Result<String> {

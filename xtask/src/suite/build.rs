@@ -165,7 +165,11 @@ pub(super) fn optimize_simulations(
     let places = sim::places_beside_tests(places);
     let artifacts = compile(&places, Some(Need::Optimised), &args, progress)?;
     for optimized in list(&places, &workspace, &artifacts)?.tests {
-        if let Some(test) = tests.iter_mut().find(|it| it.id() == optimized.id()) {
+        let id = optimized.id();
+        // A pass in the first part counts only for the same binary.
+        if !super::parts::is_in_first_part(&id)
+            && let Some(test) = tests.iter_mut().find(|it| it.id() == id)
+        {
             *test = optimized;
         }
     }

@@ -161,6 +161,11 @@ impl Suite {
         })
     }
 
+    /// Optimizes the simulations of the second part. Call it before other steps hold cargo's lock.
+    pub(crate) fn optimize_simulations(&mut self, progress: &mut Progress) -> Result<()> {
+        build::optimize_simulations(&self.places, &mut self.built.tests, progress)
+    }
+
     /// Lets the tests that otherwise take a sample try every case.
     pub(crate) fn try_every_case(&mut self) {
         self.built.variables.push(("HOLDFAST_FULL", "1".into()));
@@ -222,8 +227,7 @@ impl Suite {
         progress: &mut Progress,
     ) -> Result<String> {
         let (all, (file, server)) = (self.tests(false), self.record());
-        let mut rest = parts::second_part(&file, &all, &server)?;
-        build::optimize_simulations(&self.places, &mut rest, progress)?;
+        let rest = parts::second_part(&file, &all, &server)?;
         let (before, now) = (all.len() - rest.len(), rest.len());
         count.passed += before;
         self.built
