@@ -32,6 +32,8 @@ pub(crate) struct Evidence {
     pub(crate) earlier_records: Vec<RecordSeen>,
     /// One message for each node that panicked.
     pub(crate) panics: Vec<String>,
+    /// One message for each node whose data cannot be read although no fault damaged it.
+    pub(crate) unreadable: Vec<String>,
 }
 
 /// Data of a stopped node.
@@ -69,7 +71,7 @@ impl Evidence {
         // Shorter ones occur by chance.
         let is_long = |secret: &&Vec<u8>| secret.len() >= PATTERN_BYTES_MIN;
         let mut canaries = Canaries::new(&secrets.iter().filter(is_long).collect::<Vec<_>>())?;
-        let (mut nodes, mut panics) = (BTreeMap::new(), Vec::new());
+        let (mut nodes, mut panics, mut unreadable) = (BTreeMap::new(), Vec::new(), Vec::new());
         for (id, node) in testbed.cluster.nodes() {
             scan_files(&mut canaries, &node.disk)?;
             scan_files(&mut canaries, &node.log)?;
@@ -89,7 +91,10 @@ impl Evidence {
             });
             match data {
                 Err(_) if damaged.contains(&id) => {}
-                data => _ = nodes.insert(id, data?),
+                Err(why) => {
+                    unreadable.push(format!("the data of node {id} is unreadable: {why:#}"))
+                }
+                Ok(data) => _ = nodes.insert(id, data),
             }
         }
         let (packets, missed) = testbed.relay.recorded()?;
@@ -100,11 +105,16 @@ impl Evidence {
             canaries.summary =
                 format!("{missed} packets exceeded the size limit and were not searched");
         }
+        if !unreadable.is_empty() && canaries.ruling == Ruling::Ok {
+            canaries.ruling = Ruling::Inconclusive;
+            "the rows of unreadable nodes were not searched".clone_into(&mut canaries.summary);
+        }
         Ok(Self {
             nodes,
             canaries,
             earlier_records: std::mem::take(&mut testbed.earlier_records),
             panics,
+            unreadable,
         })
     }
 

@@ -280,7 +280,7 @@ fn state_scan(facts: &Facts, evidence: &Evidence) -> Verdict {
     let undamaged: Vec<_> = nodes
         .filter(|(node, _)| !facts.damaged.contains(node))
         .collect();
-    let mut wrong = Vec::new();
+    let mut wrong = evidence.unreadable.clone();
     for (node, data) in &undamaged {
         if !data.digest_holds {
             wrong.push(format!(

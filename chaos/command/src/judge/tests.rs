@@ -18,6 +18,7 @@ fn evidence(digest_holds: bool, quarantine: Option<&str>) -> Evidence {
         canaries: VerdictBuilder::new("canaries").finish(""),
         earlier_records: Vec::new(),
         panics: Vec::new(),
+        unreadable: Vec::new(),
     }
 }
 
@@ -151,6 +152,14 @@ fn wrong_digest_and_quarantine_are_violations_unless_damaged() {
     for evidence in &wrong {
         assert_eq!(state_scan(&facts, evidence).ruling, Ruling::Ok);
     }
+}
+
+#[test]
+fn unreadable_data_is_a_violation() {
+    let mut evidence = evidence(true, None);
+    evidence.unreadable.push("node 3".to_owned());
+    let verdict = state_scan(&Facts::default(), &evidence);
+    assert_eq!(verdict.ruling, Ruling::Violation);
 }
 
 #[test]
