@@ -21,7 +21,6 @@ use holdfast_check::{
     first_visible_ns,
 };
 use holdfast_machine::Role;
-use holdfast_store::memory::IgnoredSyncs;
 use holdfast_workload::{Finished, Plan, Rng, SetupError, Workload, seal};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -29,12 +28,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-
-/// What a lying disk acknowledges without syncing.
-const LYING_DISK: IgnoredSyncs = IgnoredSyncs {
-    log: true,
-    journal: true,
-};
 
 /// Time for the operator to finish what it has begun, once all faults are healed.
 const OPERATOR_TIME: Duration = Duration::from_secs(60);
@@ -46,7 +39,7 @@ pub struct Options {
     pub fault_duration: Duration,
     /// Which events are kept as text.
     pub detail: Detail,
-    /// Disks acknowledge syncs without syncing. This is a control: `durability` must detect the lost writes.
+    /// All disks lose their last second in a power cut. This is a control: `durability` must detect the lost writes.
     pub lying_disks: bool,
     /// The cluster is sealed before the faults begin. This is a control for `sealed`, which can judge only a seal
     /// that comes seconds after the last unseal request; among random faults, few do.
@@ -233,10 +226,6 @@ async fn simulate(seed: u64, options: Options) -> Outcome {
     let trace = Trace::new(Instant::now(), options.detail);
     let rng = Rng::new(seed, "course");
     let cluster = Cluster::new(seed, draw_layout(&rng, options), trace.clone());
-    if options.lying_disks {
-        let nodes = cluster.nodes.lock();
-        nodes.values().for_each(|node| node.set_lies(LYING_DISK));
-    }
     let invariants = Arc::new(Mutex::new(InvariantChecker::default()));
     let checking = tokio::spawn(check_invariants(cluster.clone(), Arc::clone(&invariants)));
     let members = tokio::spawn(members::run_operator(cluster.clone()));
@@ -398,6 +387,9 @@ async fn run_faults(cluster: &Cluster, faults: &mut Faults, rng: &Rng, options: 
     }
     // A time without faults, to compare throughput with.
     tokio::time::sleep(cluster.paced(2000)).await;
+    if options.lying_disks {
+        faults.lose_last_second().await;
+    }
     let mut others = JoinSet::new();
     let geography = cluster.setup.layout.geography;
     tokio::spawn(operator::run(cluster.clone()));

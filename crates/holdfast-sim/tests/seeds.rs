@@ -51,11 +51,11 @@ fn correct_clusters_pass_and_make_progress() {
 /// Control: the loss caused by a disk that acknowledges unsynced writes must be detected.
 #[test]
 fn lost_writes_on_lying_disks_are_found() {
-    let caught = (0..12)
-        .map(|seed| short(seed, true))
-        .find(|outcome| outcome.found_by("durability"));
-    let caught = caught.expect("durability found no lost write in twelve seeds with lying disks");
-    assert!(!caught.passed() && caught.first_failure().is_some());
+    for seed in 0..2 {
+        let outcome = short(seed, true);
+        assert!(outcome.found_by("durability"), "seed {seed}");
+        assert!(!outcome.passed() && outcome.first_failure().is_some());
+    }
 }
 
 /// Control: a holder whose clock is too slow answers reads after the leader has stopped waiting for it.

@@ -67,6 +67,20 @@ enum Next {
 }
 
 impl Faults {
+    /// Cuts the power of all nodes, whose disks lose everything that they acknowledged in the last second. Nodes notice
+    /// a loss of only some files, or on only some disks, and then serve nothing that a checker could find wrong.
+    pub(crate) async fn lose_last_second(&self) {
+        let image = |node: &Node| (node.id, node.disk.image());
+        let images: Vec<_> = self.cluster.nodes.lock().values().map(image).collect();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        for (id, image) in &images {
+            restore_image(&self.cluster, *id, image);
+        }
+        for (id, _) in images {
+            self.restart(id).await;
+        }
+    }
+
     /// Continues the rollback. No other fault starts meanwhile.
     pub(super) async fn continue_rollback(&mut self) {
         let is_stable = self.membership_is_stable();
@@ -191,11 +205,7 @@ impl DiskRollback {
 
     /// Cuts the power of the node and restores the image.
     fn restore(&mut self, cluster: &Cluster) {
-        if let Some(node) = cluster.nodes.lock().get_mut(&self.id) {
-            node.cut_power(&cluster.setup.network);
-            node.disk.restore(&self.image);
-            node.disk_unreliable.store(true, Ordering::Relaxed);
-        }
+        restore_image(cluster, self.id, &self.image);
         self.stage = Stage::Detecting(Instant::now() + DETECTION_MAX);
     }
 
@@ -209,5 +219,13 @@ impl DiskRollback {
         let written = nodes.get(&self.id)?.disk.durable_log_within(0..0).batch > self.batch;
         let current = nodes.values().filter(|node| !node.retired);
         written.then(|| current.map(process).collect())?
+    }
+}
+
+fn restore_image(cluster: &Cluster, id: u64, image: &Image) {
+    if let Some(node) = cluster.nodes.lock().get_mut(&id) {
+        node.cut_power(&cluster.setup.network);
+        node.disk.restore(image);
+        node.disk_unreliable.store(true, Ordering::Relaxed);
     }
 }
