@@ -54,6 +54,8 @@ pub(crate) enum Action {
     DeadAddress,
     /// Kills the process, and starts it with failing reads. A running node reads mostly from its caches.
     FailReads,
+    /// Makes a follower need the leader's snapshot. The target is the leader if that is damaged, and else the follower.
+    SendSnapshot { is_damaged: bool },
     /// Ends the process with SIGTERM. It must exit properly.
     Stop,
     /// Changes the data of a stopped node, for good. The last argument is a random number.
@@ -153,6 +155,11 @@ pub(crate) static ALL: &[Fault] = &[
         "kill",
         "SIGKILL; the node is then restarted and unsealed",
         Action::Kill,
+    ),
+    process(
+        "purged-log",
+        "kills a follower, writes 320 MiB so that it needs a Raft snapshot, and restarts it",
+        Action::SendSnapshot { is_damaged: false },
     ),
     process(
         "kill-and-demote",
@@ -327,6 +334,11 @@ pub(crate) static ALL: &[Fault] = &[
         }),
     )
     .with(&[&FILE, &BITS]),
+    damage(
+        "damaged-snapshot",
+        "does `purged-log` to a follower, and flips a bit in the leader's snapshot and state before it returns",
+        Action::SendSnapshot { is_damaged: true },
+    ),
     damage(
         "rolled-back-disk",
         "kills the node, restores an older image of its disk and restarts it",

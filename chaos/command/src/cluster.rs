@@ -4,7 +4,7 @@
 
 use crate::scenario::{ClusterShape, Preset};
 use anyhow::{Context, ensure};
-use holdfast_tests::{Member, Node, Settings, try_until};
+use holdfast_tests::{Http, Member, Node, Settings, try_until};
 use holdfast_workload::{Secret, StartCounts, Target, TargetNode};
 use std::collections::BTreeSet;
 use std::fs;
@@ -129,12 +129,17 @@ impl Cluster {
             .find(|id| *id != leader && !nodes.contains(id));
         let other = other.context("there is no other follower")?;
         let body = serde_json::json!({ "server_id": other.to_string() });
-        let http = self.servers.root(usize::try_from(leader)?);
+        let http = self.root(leader)?;
         Ok(http
             .try_send("POST", "sys/storage/raft/demote", Some(body))
             .await?
             .status
             .as_u16())
+    }
+
+    /// A client of one node, with the root token.
+    pub(crate) fn root(&self, id: u64) -> anyhow::Result<Http> {
+        Ok(self.servers.root(usize::try_from(id)?))
     }
 
     /// The nodes with their ids.

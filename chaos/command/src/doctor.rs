@@ -212,6 +212,7 @@ fn attempt(fault: &Fault, disk: &anyhow::Result<SmallDisk>) -> anyhow::Result<St
         | Action::KillAndDemote
         | Action::DeadAddress
         | Action::FailReads
+        | Action::SendSnapshot { .. }
         | Action::Stop
         | Action::Link(..) => Evidence::new(true, "not tested"),
     };

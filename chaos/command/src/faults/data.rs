@@ -1,4 +1,4 @@
-//! Faults of disks, and changes of the files of stopped nodes.
+//! Faults of disks, and changes of the files of nodes.
 
 use super::disk::{NodeDisk, run};
 use super::shim::{CUT, CUT_ENV, ShimFault, find_library};
@@ -9,6 +9,7 @@ use rustix::io::Errno;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -241,6 +242,25 @@ pub(crate) fn flip_bits(
         places.len()
     );
     Ok(Evidence::new(true, text))
+}
+
+/// The largest table file below a directory.
+pub(crate) fn largest_table(dir: &Path) -> anyhow::Result<PathBuf> {
+    let mut files = Vec::new();
+    list(dir, &mut files)?;
+    files.retain(|path| is_kind("table", &path.to_string_lossy()));
+    let bytes = |path: &PathBuf| fs::metadata(path).map_or(0, |file| file.len());
+    let largest = files.into_iter().max_by_key(bytes);
+    largest.with_context(|| format!("{} has no table", dir.display()))
+}
+
+/// Flips a bit of the middle byte in place, so that a running node never sees a shorter file.
+pub(crate) fn flip_middle_bit(path: &Path, bit: u8) -> anyhow::Result<()> {
+    let file = File::options().read(true).write(true).open(path);
+    let file = file.with_context(|| format!("damaging {}", path.display()))?;
+    let (mut byte, middle) = ([0], file.metadata()?.len() / 2);
+    file.read_exact_at(&mut byte, middle)?;
+    Ok(file.write_all_at(&[byte[0] ^ (1 << bit)], middle)?)
 }
 
 /// All files in a directory. Symbolic links are not followed.

@@ -1,6 +1,7 @@
 //! Injects the faults of a run, and heals them.
 
 use super::ProcessExit;
+use super::raft_snapshot;
 use super::timeline::Timeline;
 use crate::catalogue::{Action, Fault, Group};
 use crate::cluster;
@@ -8,7 +9,7 @@ use crate::faults::names::DeadAddress;
 use crate::faults::shim::ShimFault;
 use crate::faults::{Effect, Evidence};
 use crate::schedule::Step;
-use anyhow::{Context, anyhow, ensure};
+use anyhow::{Context, anyhow, bail, ensure};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use tokio::task::block_in_place;
@@ -137,6 +138,7 @@ impl Timeline<'_> {
                 verify(&mut effects)
             }
             Action::FailReads => return self.restart_with_failing_reads(nodes, step.pick),
+            Action::SendSnapshot { is_damaged } => self.send_snapshot(nodes, is_damaged).await?,
             Action::Stop => {
                 for id in nodes {
                     if let Err(how) = cluster::stop(self.testbed.cluster.node(*id)?).await {
@@ -195,6 +197,25 @@ impl Timeline<'_> {
         }
         // The failed reads are counted when it is healed.
         Ok((Evidence::default(), effects))
+    }
+
+    async fn send_snapshot(&mut self, nodes: &[u64], is_damaged: bool) -> anyhow::Result<Evidence> {
+        let target = nodes.first().copied();
+        let (leader, follower) = if is_damaged {
+            let mut ids = self.testbed.cluster.ids().into_iter();
+            // The target counts as damaged already.
+            let is_sound = |id: &u64| !self.facts.damaged.contains(id) && !self.is_affected(*id);
+            (target, ids.find(is_sound))
+        } else {
+            (self.sampler.leader(), target)
+        };
+        let leader = leader.context("there is no leader")?;
+        let follower = follower.context("there is no follower without a fault")?;
+        let sent = raft_snapshot::send(self.testbed, leader, follower, is_damaged, self.progress);
+        tokio::select! {
+            seen = sent => seen,
+            _asked = self.stop.wait_for(|stop| *stop) => bail!("interrupted"),
+        }
     }
 
     /// Heals the faults whose time is over, or all. If one cannot be healed, the others are healed nevertheless.

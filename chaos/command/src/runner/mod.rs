@@ -3,6 +3,7 @@
 mod catch_up;
 mod faults;
 mod plan;
+mod raft_snapshot;
 mod testbed;
 mod timeline;
 

@@ -77,6 +77,16 @@ impl Scenario {
         ensure!(is_long, "every: must be at least 100ms");
         let is_in_time = phase.at <= self.duration;
         ensure!(is_in_time, "at: must not be after the end of `duration`");
+        if let Action::SendSnapshot { is_damaged } = fault.action {
+            let (target, word) = match is_damaged {
+                true => (Target::Leader, "leader"),
+                false => (Target::Follower, "follower"),
+            };
+            ensure!(
+                phase.target == target && self.cluster.nodes >= 3,
+                "target: `{name}` needs target = \"{word}\" and at least three nodes"
+            );
+        }
         let nodes = self.cluster.largest_target(&phase.target)?;
         ensure!(
             fault.cost != Cost::Cut || nodes < self.cluster.nodes,

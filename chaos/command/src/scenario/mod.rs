@@ -35,7 +35,7 @@ shipped! {
     "holder-region-cut" "holder-region-slow" "holder-region-pause"
     "measure-regions" "measure-read-leases" "measure-failover"
     "full-disk" "hung-disk" "slow-disk" "io-error" "read-error" "no-space" "torn-write"
-    "bit-flip-log" "bit-flip-state" "bit-flip-manifest"
+    "bit-flip-log" "bit-flip-state" "bit-flip-manifest" "purged-log" "damaged-snapshot"
     "rolled-back-disk" "rolled-back-leader" "wiped-disk" "wiped-leader" "wiped-in-restart"
     "lying-fsync-control" "clock-jump" "clock-drift" "seal-unseal-storm" "token-storm"
     "hung-disk-home" "slow-disk-all" "slow-disk-election" "dead-address" "demote-after-kill"

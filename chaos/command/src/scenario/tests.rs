@@ -83,6 +83,7 @@ fn unknown_fields_are_rejected_with_name_and_line() {
 fn invalid_values_are_rejected_with_their_field() {
     for (from, to, expected) in [
         ("name = \"x\"", "name = \"X y\"", "name: "),
+        ("kill", "purged-log", "phase 1: target: `purged-log` needs"),
         ("nodes = 5", "nodes = 10", "cluster.nodes: must be 1 to 9"),
         (
             "ap = [5]",
