@@ -41,7 +41,8 @@ pub(crate) fn contain(inner: &Arc<Inner>, error: &VerifyError, is_sole_voter: bo
         VerifyError::Disk(fault) => format!("this node cannot read all of its data; {fault}"),
     };
     if is_sole_voter {
-        let remedy = "check its disk and memory, and restart it. If this warning returns, restore a snapshot into a new cluster";
+        let remedy = "check its hardware, and restart it. If this warning returns, restore a snapshot into a new cluster. \
+                      Before you add a voter, read docs/operations/disaster-recovery.md#damaged-data";
         inner.set_warning(Warning::Damage, Some(format!("{reason}; {remedy}")));
     } else if error.is_damage() {
         quarantine::enter_until_restart(inner, &reason);

@@ -201,7 +201,7 @@ impl Drop for PendingMember<'_> {
 }
 
 /// The directory holds data of another cluster, or of an earlier attempt to add the node.
-const NOT_EMPTY: &str = "the node's data directory is not empty: stop it, empty the directory, start it, and add it again";
+const NOT_EMPTY: &str = "the node's data directory is not empty: stop it, save its audit logs and backups, empty the directory, start it, and add it again";
 
 /// Adds the node as a learner once it answers with an empty data directory.
 async fn add_pending(inner: &Inner, raft: &Raft, member: Member) -> Result<(), MembersError> {

@@ -25,8 +25,9 @@ pub(crate) fn with_remedy(reason: &str, node: u64) -> String {
         format!("operator members replace {node}")
     };
     format!(
-        "{reason}; keep its data directory unless the other nodes have a quorum. If they have, replace it: empty its data \
-         directory, run `holdfast {command}` against another node, and start this one with the command that it prints"
+        "{reason}; keep its data directory unless the other nodes have a quorum. If they have, replace it: save its audit logs \
+         and backups, empty its data directory, run `holdfast {command}` against another node, and start this one with the \
+         command that it prints. Otherwise see docs/operations/disaster-recovery.md"
     )
 }
 

@@ -156,7 +156,10 @@ pub enum StartError {
     #[error("the transport has the identity of node {0}")]
     Transport(NodeId),
     /// Raft cannot start from the stored log and state.
-    #[error("cannot start from the stored log and state: {0}")]
+    #[error(
+        "cannot start from the stored log and state: {0}. Delete nothing; if storage failed, see \
+         docs/operations/disaster-recovery.md#damaged-data"
+    )]
     Storage(String),
 }
 

@@ -50,7 +50,7 @@ pub enum SetupError {
     },
     /// The directory has data of a node, but no configuration.
     #[error(
-        "{0} has data of a node but no holdfast.toml; restore the file, or empty the directory"
+        "{0} has data of a node but no holdfast.toml; restore the file, or move the directory away"
     )]
     NoConfiguration(PathBuf),
     /// The place of the store has other files.

@@ -29,7 +29,7 @@ impl Standing {
         let files = config.cluster.members_file.as_deref();
         let dir = files.and_then(Path::parent);
         let remedy = format!(
-            "this node was removed; to use the machine again, empty {} and join with a new invitation (`holdfast cluster invite`)",
+            "this node was removed; to use the machine again, save its audit logs and backups, empty {} and join with a new invitation (`holdfast cluster invite`)",
             dir.unwrap_or(&config.node.data_dir).display()
         );
         let marker = config.node.data_dir.join("removed");

@@ -48,8 +48,12 @@ impl<'a> FoundState<'a> {
             Err(OpenError::Corrupt(_)) => "contains no number".to_owned(),
             Err(error) => return Err(error),
         };
+        let repair = match present.as_slice() {
+            [only] => format!(". First try to write {only} to that file"),
+            _ => String::new(),
+        };
         Err(OpenError::Corrupt(format!(
-            "the file `state/current` {problem}, and `state/` has the generations {present:?}"
+            "the file `state/current` {problem}, and `state/` has the generations {present:?}{repair}"
         )))
     }
 

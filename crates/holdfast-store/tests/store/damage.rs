@@ -79,7 +79,11 @@ fn wrong_pointer_or_manifest_deletes_no_table() {
         let _may_fail = holdfast_store::read_row(dir.path(), b"a");
         match open(dir.path(), &options()) {
             Ok(stores) => assert!(stores.quarantine.is_some(), "{name}"),
-            Err(error) => assert!(matches!(error, OpenError::Corrupt(_)), "{name}: {error}"),
+            Err(error) => {
+                assert!(matches!(error, OpenError::Corrupt(_)), "{name}: {error}");
+                let names_repair = error.to_string().contains("write 1 to that file");
+                assert_eq!(names_repair, name == "state/current", "{error}");
+            }
         }
         assert!(!at("state/3").exists());
         assert_eq!(tables_of(&at("state/1")), tables, "{name}");

@@ -59,7 +59,7 @@ async fn prepare_now(
             }
             ensure!(
                 dir.is_joining()?,
-                "--join: {} has node {} of a cluster. To replace it, empty the directory and run this command again",
+                "--join: {} has node {} of a cluster. To replace it, save its audit logs and backups, empty the directory and run this command again",
                 args.data_dir.display(),
                 config.node.id
             );

@@ -93,7 +93,7 @@ async fn replace(session: &Session, node: u64, names: TlsNames) -> Result<(), Fa
     let others = voters().filter(|member| member["node_id"] != node).count();
     // Nobody can join while there is no majority.
     let machine = if others * 2 > voters().count() {
-        "The new node can run on the same machine: stop the old one, wait until it has exited, and empty its data directory first."
+        "The new node can run on the same machine: stop the old one, wait until it has exited, save its audit logs and backups, and empty its data directory first."
     } else {
         "Until then, the cluster needs the old node for quorum: keep it running."
     };
