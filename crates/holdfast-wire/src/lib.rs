@@ -1,0 +1,25 @@
+//! The responses that verdicts rest on. The server serializes these types, and its tools deserialize them.
+//!
+//! No field has a default, which `tidy` checks: a missing field is an error, not "fine". An `Option` is a value that the
+//! server does not know, that does not apply, or that a release since 0.2.0 lacks. Times are in RFC 3339.
+
+mod cluster;
+mod nodes;
+
+pub use cluster::*;
+pub use nodes::*;
+
+use serde::Serialize;
+use serde_json::{Value as Json, json};
+
+/// A response with the typed facts, and an object of further fields that are only displayed.
+#[must_use]
+pub fn response(facts: &impl Serialize, displayed: Json) -> Json {
+    let (Json::Object(mut all), Json::Object(displayed)) = (json!(facts), displayed) else {
+        unreachable!("both parts of a response are objects");
+    };
+    for (name, value) in displayed {
+        all.entry(name).or_insert(value);
+    }
+    all.into()
+}
