@@ -30,6 +30,8 @@ const CHECKPOINT_RECORDS: u64 = 1_000;
 const CHECKPOINT_TIME: Duration = Duration::from_secs(10);
 /// Shortest time between two checkpoints that are stored in the cluster.
 const STORE_TIME: Duration = Duration::from_secs(1);
+/// Interval at which a failing device is tried. A load balancer sends its node no requests that would do it.
+const RETRY_TIME: Duration = Duration::from_secs(1);
 /// File with the key that signs this node's checkpoints. Names of devices cannot begin with a dot.
 const KEY_FILE: &str = ".checkpoint-key";
 
@@ -53,6 +55,8 @@ pub struct DeviceState {
     pub failures: u64,
     /// Size of the records that wait to be sent to another system.
     pub waiting_bytes: u64,
+    /// Whether it fails to store records, or to send them.
+    pub is_failing: bool,
 }
 
 /// What waits for the thread, and what it has done.
@@ -63,6 +67,8 @@ struct Load {
     bytes: AtomicUsize,
     /// A batch has taken longer than the deadline. No request waits for the device until the batch is finished.
     stalled: AtomicBool,
+    /// The last write failed.
+    failing: AtomicBool,
 }
 
 struct Job {
@@ -161,7 +167,17 @@ impl Device {
             records: self.load.records.load(Ordering::Relaxed),
             failures: self.load.failures.load(Ordering::Relaxed),
             waiting_bytes: waiting.unwrap_or(0),
+            is_failing: !self.stores()
+                || self
+                    .spool
+                    .as_ref()
+                    .is_some_and(|spool| spool.is_undeliverable.load(Ordering::Relaxed)),
         }
+    }
+
+    /// Whether its last write succeeded, and the current one is in time.
+    pub(crate) fn stores(&self) -> bool {
+        !self.load.failing.load(Ordering::Relaxed) && !self.load.stalled.load(Ordering::SeqCst)
     }
 
     /// Its settings.
@@ -230,13 +246,14 @@ impl Writer {
         let mut failing = false;
         loop {
             let wait = match self.since {
+                _ if failing => RETRY_TIME,
                 0 => Duration::from_secs(3600),
                 _ => CHECKPOINT_TIME.saturating_sub(self.checkpoint_at.elapsed()),
             };
             let mut batch: Vec<Job> = Vec::new();
             match jobs.recv_timeout(wait) {
                 Ok(job) => batch.extend(job),
-                Err(RecvTimeoutError::Timeout) if self.since == 0 => continue,
+                Err(RecvTimeoutError::Timeout) if self.since == 0 && !failing => continue,
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => break,
             }
@@ -250,7 +267,7 @@ impl Writer {
                 bytes += job.as_ref().map_or(0, Job::bytes);
                 batch.extend(job);
             }
-            let written = self.write(&batch);
+            let written = self.write(&batch, failing && batch.is_empty());
             load.bytes.fetch_sub(bytes, Ordering::SeqCst);
             if load.stalled.swap(false, Ordering::SeqCst) {
                 tracing::warn!("audit device is no longer blocked");
@@ -261,6 +278,7 @@ impl Writer {
                 _ => {}
             }
             failing = written.is_err();
+            load.failing.store(failing, Ordering::Relaxed);
             let count = if failing {
                 &load.failures
             } else {
@@ -279,8 +297,8 @@ impl Writer {
         }
         if self.since > 0 {
             // The last checkpoint covers everything.
-            (self.since, self.stored_at) = (CHECKPOINT_RECORDS, None);
-            if self.write(&[]).is_err() {
+            self.stored_at = None;
+            if self.write(&[], true).is_err() {
                 tracing::warn!("cannot write the final audit checkpoint");
             }
         }
@@ -289,8 +307,8 @@ impl Writer {
         }
     }
 
-    /// Appends the records, and a checkpoint if one is due.
-    fn write(&mut self, batch: &[Job]) -> Result<()> {
+    /// Appends the records, and a checkpoint if one is due or wanted.
+    fn write(&mut self, batch: &[Job], wants_checkpoint: bool) -> Result<()> {
         if self.signer.is_none() {
             self.signer = Some(Signer {
                 key: node_key(&self.place.directory)?,
@@ -328,7 +346,7 @@ impl Writer {
             link.append(record, &mut lines);
             since += 1;
         }
-        if since >= CHECKPOINT_RECORDS || late {
+        if since >= CHECKPOINT_RECORDS || late || wants_checkpoint {
             checkpoint = Some(signer.append(&mut link, &mut lines, now_ms()));
             since = 0;
         }

@@ -110,6 +110,18 @@ impl Devices {
         all.map(|device| device.state()).collect()
     }
 
+    /// Whether requests are refused, because no required device stores records.
+    #[must_use]
+    pub fn is_failing(&self) -> bool {
+        let running = self.running.read();
+        let mut required = running
+            .devices
+            .iter()
+            .filter(|device| device.entry.required)
+            .peekable();
+        (running.incomplete || required.peek().is_some()) && !required.any(|device| device.stores())
+    }
+
     /// Makes file devices close files that were rotated, and create new ones.
     pub fn reopen(&self) {
         for device in self.running.read().devices.iter() {

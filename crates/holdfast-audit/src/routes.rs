@@ -9,6 +9,7 @@ use holdfast_contract::{
 };
 use holdfast_types::rfc3339;
 use holdfast_types::{Class, NamespaceId};
+use holdfast_wire::{AuditDevice, response};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
@@ -138,18 +139,14 @@ fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     for entry in &entries {
         let is_shown = |(name, _): &&(String, String)| !HIDDEN_OPTIONS.contains(&name.as_str());
         let options = entry.options.iter().filter(is_shown);
-        let options: Object = options
-            .map(|(name, value)| (name.clone(), Json::from(value.as_str())))
-            .collect();
+        let facts = AuditDevice {
+            accessor: entry.accessor.clone(),
+            options: options.cloned().collect(),
+            required: Some(entry.required),
+        };
         let path = format!("{}/", entry.path);
-        let mut device = json!({
-            "type": entry.kind,
-            "description": entry.description,
-            "options": options,
-            "local": false,
-            "path": path,
-            "accessor": entry.accessor,
-        });
+        let displayed = json!({ "type": entry.kind, "description": entry.description, "local": false, "path": path });
+        let mut device = response(&facts, displayed);
         if let Some(inert) = ctx.txn.load::<InertSettings>(&inert_name(&entry.path))? {
             inert.0.show(&[LOCAL], &mut device);
         }

@@ -12,6 +12,7 @@ use rustls::{ClientConfig, RootCertStore};
 use std::io::{Error, ErrorKind, Result};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{UnixDatagram, UnixStream};
@@ -54,6 +55,9 @@ pub(crate) fn start(spool: Arc<Spool>, to: Remote, directory: PathBuf) -> Result
                 runtime.block_on(async { timeout(SEND_TIME, send).await })??;
                 Ok(Some(lines.len()))
             });
+            spool
+                .is_undeliverable
+                .store(sent.is_err(), Ordering::Relaxed);
             match sent {
                 Ok(None) => break,
                 Ok(Some(bytes)) => {

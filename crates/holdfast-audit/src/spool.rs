@@ -9,7 +9,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{Error, ErrorKind, Read, Result, Seek, SeekFrom, copy};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Sent records are removed when they have this size.
@@ -25,6 +25,8 @@ pub(crate) struct Spool {
     changed: Condvar,
     /// See [`Spool::waiting_bytes`].
     waiting: AtomicU64,
+    /// The last attempt to send failed.
+    pub(crate) is_undeliverable: AtomicBool,
 }
 
 #[derive(Default)]
@@ -44,6 +46,7 @@ impl Spool {
             state: Mutex::default(),
             changed: Condvar::new(),
             waiting: AtomicU64::new(0),
+            is_undeliverable: AtomicBool::new(false),
         }
     }
 
