@@ -18,6 +18,7 @@ mod kind;
 mod lease;
 mod login;
 mod lookup;
+pub mod mount_walk;
 pub mod mounts;
 pub mod namespaces;
 mod parts;

@@ -341,3 +341,23 @@ pub fn need_settings(
     let guard = ScanGuard::Tolerated("revoking the lease fails until the settings are back");
     Ok(count(txn, namespace, mount, 1, guard)? > 0)
 }
+
+/// Reads up to `limit` committed leases of a mount after `cursor`, and sets it to the last one.
+///
+/// # Errors
+/// When the disk fails or a record is corrupt.
+pub fn read_next(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    mount: MountId,
+    cursor: &mut Vec<u8>,
+    limit: usize,
+) -> Result<Vec<Lease>, TxnError> {
+    let found = txn.read_below(
+        &below(namespace, mount, ""),
+        cursor,
+        limit,
+        ScanGuard::PointInTime,
+    )?;
+    Ok(found.into_iter().map(|(_, lease)| lease).collect())
+}

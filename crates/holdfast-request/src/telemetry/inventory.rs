@@ -1,8 +1,10 @@
-//! How many secrets are too old or unused. The leader counts them in small steps, because that
-//! reads the metadata of all secrets.
+//! How many secrets are too old or unused, and how many leases are irrevocable. The leader counts
+//! them in small steps, because that reads all leases and the metadata of all secrets.
 
 use super::sheet::{Labels, Sheet, label};
 use crate::base::Base;
+use crate::features::leases::counts::count_irrevocable;
+use holdfast_contract::mount_walk::MountWalk;
 use holdfast_contract::{Lookups, MountEntry, NextSecrets, Refusal, SecretAge, mounts};
 use holdfast_types::{NamespaceId, limits::LIST_KEYS_MAX};
 use parking_lot::Mutex;
@@ -26,9 +28,11 @@ const CLASS_BYTES_MAX: usize = 32;
 const NO_CLASS: &str = "none";
 const OTHER_CLASSES: &str = "other";
 
-/// Numbers of secrets by class.
 #[derive(Default)]
-pub(crate) struct Inventory(Mutex<BTreeMap<String, Counts>>);
+pub(crate) struct Inventory {
+    classes: Mutex<BTreeMap<String, Counts>>,
+    irrevocable_leases: Mutex<Option<u64>>,
+}
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Counts {
@@ -40,12 +44,19 @@ struct Counts {
 
 impl Inventory {
     pub(crate) fn clear(&self) {
-        self.0.lock().clear();
+        self.classes.lock().clear();
+        *self.irrevocable_leases.lock() = None;
     }
 
     /// Only the leader has numbers.
     pub(super) fn show(&self, sheet: &mut Sheet) {
-        let classes = self.0.lock();
+        let irrevocable = self
+            .irrevocable_leases
+            .lock()
+            .map(|count| (Labels::new(), count));
+        let help = "Number of leases whose revocation was given up, at the leader's hourly count";
+        sheet.numbers("leases_irrevocable", help, None, irrevocable);
+        let classes = self.classes.lock();
         let each = |of: fn(&Counts) -> u64| {
             let labels = |class: &String| -> Labels { label("class", class) };
             let each = classes.iter();
@@ -97,7 +108,12 @@ impl Inventory {
                 }
             }
         }
-        *self.0.lock() = classes;
+        *self.classes.lock() = classes;
+        let mut walk = MountWalk::new("", base.all_namespaces()?);
+        while !walk.step(&mut base.begin_local()?, count_irrevocable)? {
+            sleep(PAUSE).await;
+        }
+        *self.irrevocable_leases.lock() = Some(walk.found.values().sum::<usize>() as u64);
         Ok(())
     }
 }

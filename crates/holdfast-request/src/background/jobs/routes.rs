@@ -1,34 +1,50 @@
 //! `sys/jobs`: the background jobs that are parked after a failure.
 
-use holdfast_contract::{Call, Context, Method, Refusal, Reply, Route, mounts};
+use holdfast_access::acl_of_caller;
+use holdfast_contract::mount_walk::{CHILD_NAMESPACES, MountVisit, MountWalk};
+use holdfast_contract::{Call, Context, Method, Refusal, Reply, Route};
 use holdfast_lease::jobs;
-use holdfast_types::limits::LIST_KEYS_MAX;
 use holdfast_types::rfc3339;
+use holdfast_wire::{ParkedJob, ParkedJobs};
 use serde_json::json;
 
 pub(crate) static ROUTES: &[Route] = &[Route::new(
     "jobs",
-    "Lists the background jobs of this namespace whose last run failed, with the error and the time of the next attempt.",
-    &[],
+    "Lists the background jobs of this namespace whose last run failed, with the error and the time of the next attempt. Those of child namespaces need `sudo`.",
+    &[CHILD_NAMESPACES],
     &[Method::read(list)],
 )];
 
-fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let mut parked = Vec::new();
-    for mount in mounts::some(ctx.txn, ctx.namespace, LIST_KEYS_MAX)? {
-        for job in mount.kind(ctx.kinds).map_or(&[][..], |kind| kind.jobs) {
-            let record = jobs::load(ctx.txn, ctx.namespace, mount.id, job.name)?;
-            let Some(record) = record.filter(|record| record.failures > 0) else {
-                continue;
-            };
-            parked.push(json!({
-                "mount": mount.path,
-                "job": job.name,
-                "failures": record.failures,
-                "error": record.error,
-                "next_attempt": rfc3339(record.due_ms),
-            }));
-        }
+fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let has_children = call.fields.boolean(CHILD_NAMESPACES.name) == Some(true);
+    let caller = ctx.caller.ok_or(Refusal::Denied)?;
+    // The errors describe the tenants' systems.
+    if has_children && !acl_of_caller(ctx.txn, caller, ctx.namespace_path)?.has_sudo("sys/jobs") {
+        return Err(Refusal::Denied);
     }
-    Ok(Reply::json(json!({ "parked": parked })))
+    let kinds = ctx.kinds;
+    let visit =
+        |at: MountVisit<'_>, parked: &mut Vec<ParkedJob>| {
+            let kind = at.mount.kind(kinds).filter(|_| !at.is_removed);
+            for job in kind.map_or(&[][..], |kind| kind.jobs) {
+                let record = jobs::load(at.txn, at.namespace, at.mount.id, job.name)?;
+                parked.extend(record.filter(|record| record.failures > 0).map(|record| {
+                    ParkedJob {
+                        mount: format!("{}{}", at.namespace_path, at.mount.path),
+                        job: job.name.to_owned(),
+                        failures: record.failures,
+                        error: record.error.clone(),
+                        next_attempt: rfc3339(record.due_ms),
+                    }
+                }));
+            }
+            Ok(())
+        };
+    MountWalk::answer(ctx, call, visit, |parked| {
+        let includes_child_namespaces = Some(has_children);
+        Reply::json(json!(ParkedJobs {
+            parked,
+            includes_child_namespaces
+        }))
+    })
 }

@@ -10,6 +10,7 @@
 //! it. If the secret may have been created late, it is removed a second time after an hour. The
 //! third step also fails if the client has left.
 
+pub(crate) mod counts;
 mod import;
 pub(crate) mod issue;
 pub(crate) mod routes;

@@ -1,24 +1,22 @@
 //! `sys/leases` and its older paths: look up, renew and revoke leased secrets and tokens.
 
+use super::counts::{count, irrevocable};
 use super::{issue, tokens};
-use crate::features::leases::COUNTED_MAX;
 use holdfast_barrier::{ScanGuard, Txn};
+use holdfast_contract::mount_walk::CHILD_NAMESPACES;
 use holdfast_contract::{
     Call, Context, Effect, Field, FieldKind, FollowUp, Guard, Lease, LeaseState, Method,
-    MountEntry, Object, Operation, Refusal, Reply, Route, mounts,
+    MountEntry, Operation, Refusal, Reply, Route, mounts,
 };
 use holdfast_lease::{LeaseId, leases};
 use holdfast_types::{CanonPath, MountId};
 use serde_json::{Value as Json, json};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Maximum number of leases that one step of `revoke-prefix`, or the removal of a mount, revokes before the answer.
 pub(crate) const REVOKED_AT_ONCE: usize = 32;
 /// Maximum number of leases that one step of `revoke-force` deletes.
 const FORCED_AT_ONCE: usize = 500;
-/// Maximum number of leases per mount that are searched for irrevocable ones.
-const LISTED_MAX: usize = 1_000;
 /// Number of leases whose ids are read together.
 const READ_AT_ONCE: usize = 100;
 
@@ -156,16 +154,19 @@ pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "leases/count",
         "Counts the leases of each mount, including disabled mounts whose leases are not yet revoked.",
-        &[Field {
-            help: "With `irrevocable`, count only those, by mount accessor.",
-            ..TYPE
-        }],
+        &[
+            Field {
+                help: "With `irrevocable`, count only those, by mount accessor. With `failing`, list the mounts whose revocations fail.",
+                ..TYPE
+            },
+            CHILD_NAMESPACES,
+        ],
         &[Method::read(count)],
     ),
     Route::new(
         "leases",
         "Lists irrevocable leases, whose revocation failed.",
-        &[TYPE],
+        &[TYPE, CHILD_NAMESPACES],
         &[Method::new(Operation::Read, Effect::Read, irrevocable)],
     )
     .guard(Guard::Sudo),
@@ -502,77 +503,4 @@ fn tidy(_: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         ..Reply::none()
     };
     Ok(reply.warn("Nothing to do: expired leases are deleted automatically."))
-}
-
-fn count(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    if call.fields.text("type") == Some("irrevocable") {
-        let found = given_up(ctx)?;
-        let mut counts = BTreeMap::<&str, usize>::new();
-        for (mount, _) in &found {
-            *counts.entry(&mount.accessor).or_default() += 1;
-        }
-        return Ok(Reply::json(
-            json!({ "lease_count": found.len(), "counts": counts }),
-        ));
-    }
-    let mut counts = Object::new();
-    let mut total = 0;
-    for mount in mounts::all(ctx.txn, ctx.namespace)? {
-        let count = leases::count(
-            ctx.txn,
-            ctx.namespace,
-            mount.id,
-            COUNTED_MAX,
-            ScanGuard::PointInTime,
-        )?;
-        if count > 0 {
-            total += count;
-            counts.insert(mount.path.clone(), Json::from(count));
-        }
-    }
-    // Their secrets could not be removed yet. Several can have had the same path.
-    let mut removed = BTreeMap::<String, usize>::new();
-    for mount in mounts::removed(ctx.txn, ctx.namespace)? {
-        let count = leases::count(
-            ctx.txn,
-            ctx.namespace,
-            mount.id,
-            COUNTED_MAX,
-            ScanGuard::PointInTime,
-        )?;
-        if count > 0 {
-            *removed.entry(mount.path).or_default() += count;
-        }
-    }
-    Ok(Reply::json(
-        json!({ "lease_count": total, "counts": counts, "removed_mounts": removed }),
-    ))
-}
-
-fn irrevocable(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    if call.fields.text("type") != Some("irrevocable") {
-        let text = "field \"type\": must be irrevocable";
-        return Err(Refusal::NoRoute(text.to_owned()));
-    }
-    let show = |(mount, lease): &Found| {
-        let id = format!("{}{}", mount.path, lease.path);
-        json!({ "lease_id": id, "mount_id": mount.accessor, "error": lease.error })
-    };
-    let shown: Vec<Json> = given_up(ctx)?.iter().map(show).collect();
-    Ok(Reply::json(
-        json!({ "lease_count": shown.len(), "leases": shown }),
-    ))
-}
-
-/// The leases whose revocation failed too often.
-fn given_up(ctx: &mut Context<'_>) -> Result<Vec<Found>, Refusal> {
-    let mut found = Vec::new();
-    for mount in mounts::all(ctx.txn, ctx.namespace)? {
-        for id in leases::first_below(ctx.txn, ctx.namespace, mount.id, "", LISTED_MAX)? {
-            let lease = leases::load(ctx.txn, ctx.namespace, &id)?;
-            let lease = lease.filter(|lease| lease.due_ms.is_none());
-            found.extend(lease.map(|lease| (Arc::clone(&mount), lease)));
-        }
-    }
-    Ok(found)
 }
