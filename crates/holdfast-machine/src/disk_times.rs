@@ -37,7 +37,7 @@ impl SyncTimes {
         1.0,
         2.5,
         10.0,
-        f64::MAX,
+        f64::INFINITY,
     ];
 
     /// Counts one sync.
