@@ -9,6 +9,7 @@ use crate::raft_types::{
     StoredMembership, TypeConfig, Vote,
 };
 use bytes::Bytes;
+use holdfast_machine::OwnView;
 use holdfast_proto::peer::v1 as pb;
 use holdfast_store::SnapshotHeader;
 use openraft::entry::RaftEntry as _;
@@ -273,6 +274,29 @@ pub(crate) fn vote_response(response: &VoteResponse) -> pb::VoteResponse {
         vote: Some(vote(&response.vote)),
         granted: response.vote_granted,
         last: response.last_log_id.as_ref().map(log_id),
+    }
+}
+
+pub(crate) fn own_view(view: OwnView) -> pb::OwnView {
+    let contact = |(peer, age_ms)| pb::own_view::Contact { peer, age_ms };
+    pb::OwnView {
+        contacts: view.contact_ms.into_iter().map(contact).collect(),
+        staleness_ms: view.staleness_ms,
+        clock_wrong: view.clock_wrong,
+        audit_failing: view.audit_failing,
+    }
+}
+
+pub(crate) fn to_own_view(view: &pb::OwnView) -> OwnView {
+    OwnView {
+        contact_ms: view
+            .contacts
+            .iter()
+            .map(|one| (one.peer, one.age_ms))
+            .collect(),
+        staleness_ms: view.staleness_ms,
+        clock_wrong: view.clock_wrong,
+        audit_failing: view.audit_failing,
     }
 }
 

@@ -137,9 +137,28 @@ pub(crate) enum Warning {
     CopiedKey,
     /// The other nodes refuse this one.
     Removed,
+    /// This node refuses requests, because it cannot audit them.
+    Audit,
 }
 
 impl Warning {
+    /// Its name in `sys/health`.
+    const fn kind(self) -> &'static str {
+        match self {
+            Self::RoundTrip => "round_trip",
+            Self::Clock => "clock",
+            Self::Digest => "digest",
+            Self::Damage => "damage",
+            Self::Store => "store",
+            Self::Disk => "disk",
+            Self::DiskStall => "disk_stall",
+            Self::FullDisks => "full_disks",
+            Self::CopiedKey => "copied_key",
+            Self::Removed => "removed",
+            Self::Audit => "audit",
+        }
+    }
+
     const fn raised_message(self) -> &'static str {
         match self {
             Self::RoundTrip => "round trip too long for heartbeat interval",
@@ -152,6 +171,7 @@ impl Warning {
             Self::FullDisks => "disks are full, new secrets are refused",
             Self::CopiedKey => "node certificate is used by two nodes",
             Self::Removed => "this node was removed from the cluster",
+            Self::Audit => "requests are refused until an audit device works",
         }
     }
 
@@ -167,6 +187,7 @@ impl Warning {
             Self::FullDisks => "disk space recovered, new secrets are accepted again",
             Self::CopiedKey => "node with a copied certificate was removed",
             Self::Removed => "peers accept this node again",
+            Self::Audit => "requests are no longer refused for lack of an audit device",
         }
     }
 }
@@ -300,10 +321,12 @@ impl Inner {
     }
 
     /// The details of all warnings that hold now.
-    pub(crate) fn warning_text(&self) -> Option<String> {
+    pub(crate) fn troubles(&self) -> BTreeMap<&'static str, String> {
         let warnings = self.warnings.lock();
-        let details: Vec<&str> = warnings.values().map(String::as_str).collect();
-        (!details.is_empty()).then(|| details.join("; "))
+        warnings
+            .iter()
+            .map(|(warning, details)| (warning.kind(), details.clone()))
+            .collect()
     }
 
     /// Stops this node and asks the process to exit. The first reason is kept.

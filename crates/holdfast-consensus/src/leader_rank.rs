@@ -148,6 +148,21 @@ pub(crate) fn competitors(inner: &Inner, voters: &[u64]) -> (u32, Duration) {
     (ahead, round_trip)
 }
 
+/// Whether a voter could win an election, as far as it says. A transfer to another one only interrupts writes.
+fn reaches_quorum(inner: &Inner, raft: &Raft, id: u64) -> bool {
+    let Some(view) = inner.peers.get(id).and_then(|view| view.own_view) else {
+        return true;
+    };
+    let config = metrics(raft).membership_config;
+    let hears = |voter: &u64| {
+        view.contact_ms
+            .get(voter)
+            .is_some_and(|ms| Duration::from_millis(*ms) < ANSWER_AGE_MAX)
+    };
+    let voters = || config.membership().voter_ids();
+    (voters().filter(hears).count() + 1) * 2 > voters().count()
+}
+
 /// The best voter if it ranks higher than this leader, and for how long it must do so before it gets leadership.
 pub(crate) fn higher_ranked(inner: &Inner, raft: &Raft) -> Option<(u64, Duration)> {
     let is_responsive = |id| {
@@ -158,7 +173,7 @@ pub(crate) fn higher_ranked(inner: &Inner, raft: &Raft) -> Option<(u64, Duration
     };
     let (rank, id) = successors(inner, raft)
         .into_iter()
-        .find(|(_, id)| is_responsive(*id))?;
+        .find(|(_, id)| is_responsive(*id) && reaches_quorum(inner, raft, *id))?;
     let own = own_rank(inner);
     let home = inner.home_region.as_ref();
     let wait = home

@@ -5,7 +5,7 @@ use crate::disk_stall;
 use crate::member::MemberInfo;
 use crate::raft_types::LogId;
 use crate::timing::millis;
-use holdfast_machine::DiskSpace;
+use holdfast_machine::{DiskSpace, OwnView};
 use holdfast_proto::peer::v1 as pb;
 use holdfast_types::StoreId;
 use parking_lot::Mutex;
@@ -53,6 +53,7 @@ pub(crate) struct PeerView {
     /// It has applied all records of data directories that are in its log.
     pub(crate) has_all_records: bool,
     pub(crate) checkpoints: Vec<pb::Checkpoint>,
+    pub(crate) own_view: Option<OwnView>,
 }
 
 /// All peers that have answered.
@@ -128,6 +129,7 @@ impl Peers {
             does_not_know_us: pong.you_are_unknown,
             has_all_records: pong.known_stores_complete,
             checkpoints,
+            own_view: pong.view.as_ref().map(codec::to_own_view),
         };
         views.insert(node, view);
     }
@@ -152,6 +154,15 @@ impl Peers {
     /// The delay of a peer's disk, if it reports one.
     pub(crate) fn disk_delay(&self, node: u64) -> Option<Duration> {
         self.views.lock().get(&node)?.disk_delay
+    }
+
+    /// Milliseconds since each peer's last answer.
+    pub(crate) fn contact_ms(&self) -> BTreeMap<u64, u64> {
+        let views = self.views.lock();
+        views
+            .iter()
+            .map(|(id, view)| (*id, millis(view.answered_at.elapsed())))
+            .collect()
     }
 
     pub(crate) fn all(&self) -> BTreeMap<u64, PeerView> {

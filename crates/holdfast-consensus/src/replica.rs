@@ -206,6 +206,12 @@ impl Replica for Consensus {
         self.inner.disks.lock().full.clone()
     }
 
+    fn set_audit_failing(&self, is_failing: bool) {
+        let details =
+            is_failing.then(|| "no required audit device stores this node's records".to_owned());
+        self.inner.set_warning(Warning::Audit, details);
+    }
+
     fn set_unsealed(&self, unsealed: bool) {
         self.inner.unsealed.store(unsealed, Ordering::Relaxed);
     }

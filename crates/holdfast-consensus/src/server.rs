@@ -337,6 +337,7 @@ fn pong(
         member: Some(codec::member(inner.node(), &inner.own_info)),
         left_behind: recovery::number_for(inner, from),
         accepts_batches: true,
+        view: Some(codec::own_view(crate::status::own_view(inner))),
         disk_delay_ms: Some(crate::timing::millis(disk_stall::own_delay(inner))),
         holds_read_lease: inner.has_read_lease(),
         newest_format: inner.formats.newest,

@@ -1,12 +1,12 @@
 //! This node's status, for operators and for routing.
 
 use crate::disk_stall;
-use crate::inner::{Inner, Phase, metrics};
+use crate::inner::{Inner, Phase, Warning, metrics};
 use crate::peers::PeerView;
 use crate::raft_types::{Membership, Metrics};
 use crate::timing::millis;
 use crate::unknown_peers::has_no_leader_for;
-use holdfast_machine::{MemberStatus, ReplicaStatus, Role};
+use holdfast_machine::{MemberStatus, OwnView, ReplicaStatus, Role};
 use holdfast_types::NodeId;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::{Instant as _, ServerState};
@@ -48,22 +48,22 @@ pub(crate) fn status(inner: &Inner) -> ReplicaStatus {
         applied: inner.applied.now(),
         quorum_age_ms: staleness(inner).map(millis),
         members: Vec::new(),
-        trouble: inner.warning_text(),
+        troubles: inner.troubles(),
     };
     match phase {
         Phase::Running(raft) => running(inner, &metrics(&raft), &mut status),
         Phase::Joining(why) => {
-            status.trouble = Some(why);
+            status.troubles = [("joining", why)].into();
             status.members = members_without_raft(inner);
         }
         Phase::Quarantined(why) => {
             status.role = Role::Quarantined;
-            status.trouble = Some(why);
+            status.troubles = [("quarantined", why)].into();
             status.members = members_without_raft(inner);
         }
         Phase::Stopped(why) => {
             status.role = Role::Stopped;
-            status.trouble = Some(why);
+            status.troubles = [("stopped", why)].into();
         }
     }
     status
@@ -191,6 +191,24 @@ fn measured(inner: &Inner, id: u64) -> MemberStatus {
         matched: None,
         rtt_us: view.map(|view| u64::try_from(view.rtt.as_micros()).unwrap_or(u64::MAX)),
         clock_skew_ms: view.map(|view| view.skew_ms(inner.clock.now_ms(), Instant::now())),
+        view: if is_self {
+            Some(own_view(inner))
+        } else {
+            view.and_then(|view| view.own_view.clone())
+        },
+    }
+}
+
+pub(crate) fn own_view(inner: &Inner) -> OwnView {
+    let clock_wrong = inner.clock_check.lock().is_wrong;
+    let audit_failing = inner.warnings.lock().contains_key(&Warning::Audit);
+    // A follower can apply entries that its own disk has not stored.
+    let stored = staleness(inner).map(|age| age.max(disk_stall::own_delay(inner)));
+    OwnView {
+        contact_ms: inner.peers.contact_ms(),
+        staleness_ms: inner.raft().ok().and(stored).map(millis),
+        clock_wrong,
+        audit_failing,
     }
 }
 

@@ -188,7 +188,7 @@ impl Replica for ReadOnly {
             applied,
             quorum_age_ms: None,
             members: Vec::new(),
-            trouble: None,
+            troubles: [].into(),
         }
     }
 

@@ -43,8 +43,8 @@ pub use read_lease::{ReadLeaseStatus, ReadSet};
 pub use recovery::{RecoveryMember, RecoveryPlan};
 pub use replica::{
     AppliedLog, BoxFuture, DigestChecks, MemberChange, MemberChangeError, MemberStatus, NewMember,
-    PeerHandler, Position, ProposeError, Replica, ReplicaStatus, Role, StorageFault, StoredBytes,
-    Unavailable, View,
+    OwnView, PeerHandler, Position, ProposeError, Replica, ReplicaStatus, Role, StorageFault,
+    StoredBytes, Unavailable, View,
 };
 pub use revision::{REVISION, is_revised};
 pub use row::{Row, Space, SystemKey};

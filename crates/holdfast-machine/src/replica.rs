@@ -11,7 +11,7 @@ use crate::read_lease::{ReadLeaseStatus, ReadSet};
 use crate::recovery::RecoveryPlan;
 use crate::row::Row;
 use holdfast_types::NodeId;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
@@ -198,6 +198,21 @@ pub struct MemberStatus {
     pub rtt_us: Option<u64>,
     /// Its clock minus this node's clock in milliseconds, if measured.
     pub clock_skew_ms: Option<i64>,
+    /// As of its last answer. Older versions do not report it.
+    pub view: Option<OwnView>,
+}
+
+/// What only a member itself can observe.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OwnView {
+    /// Milliseconds since each peer last answered it.
+    pub contact_ms: BTreeMap<u64, u64>,
+    /// See [`Replica::staleness_ms`]. Also `None` while its Raft does not run.
+    pub staleness_ms: Option<u64>,
+    /// Its clock differs from the majority's, so it cannot lead.
+    pub clock_wrong: bool,
+    /// See [`Replica::set_audit_failing`].
+    pub audit_failing: bool,
 }
 
 /// The cluster as this node sees it.
@@ -222,8 +237,17 @@ pub struct ReplicaStatus {
     pub quorum_age_ms: Option<u64>,
     /// Members, ordered by id.
     pub members: Vec<MemberStatus>,
-    /// Problems for operators to see, such as the reason for a quarantine.
-    pub trouble: Option<String>,
+    /// Problems for operators to see, by kind, such as the reason for a quarantine.
+    pub troubles: BTreeMap<&'static str, String>,
+}
+
+impl ReplicaStatus {
+    /// All problems in one text.
+    #[must_use]
+    pub fn trouble(&self) -> Option<String> {
+        let details: Vec<&str> = self.troubles.values().map(String::as_str).collect();
+        (!details.is_empty()).then(|| details.join("; "))
+    }
 }
 
 /// How much a node stores, in bytes on its disk. The latest writes may be missing.
@@ -413,6 +437,9 @@ pub trait Replica: Send + Sync {
 
     /// Reports whether this node is unsealed. A replica with peers prefers unsealed nodes as leader; others ignore it.
     fn set_unsealed(&self, _unsealed: bool) {}
+
+    /// Reports whether this node refuses requests because it cannot audit them.
+    fn set_audit_failing(&self, _is_failing: bool) {}
 
     /// Makes the leader, on whichever node, transfer leadership to `to` or to the most caught-up voter. Succeeds at
     /// once if `to` already leads.

@@ -69,7 +69,7 @@ async fn cluster_is_not_created_while_a_member_is_missing() {
         cluster
             .node(1)
             .status()
-            .trouble
+            .trouble()
             .is_some_and(|text| text.contains("[3]"))
     })
     .await;
@@ -126,7 +126,7 @@ async fn wiped_node_is_quarantined() {
         cluster.node(victim).status().role == Role::Quarantined
     })
     .await;
-    let trouble = cluster.node(victim).status().trouble.unwrap();
+    let trouble = cluster.node(victim).status().trouble().unwrap();
     assert!(trouble.contains("another data directory"), "{trouble}");
     assert!(cluster.node(victim).view().is_err());
     assert!(cluster.node(victim).read_index(SOON).await.is_err());
@@ -164,10 +164,12 @@ async fn wiped_nodes_wait_for_replaying_node() {
         eventually("both other nodes have answered", async || {
             let status = cluster.node(id).status();
             status.role != Role::Quarantined
-                && status.trouble.is_none_or(|text| text.contains("nodes [3]"))
+                && status
+                    .trouble()
+                    .is_none_or(|text| text.contains("nodes [3]"))
         })
         .await;
-        let trouble = cluster.node(id).status().trouble;
+        let trouble = cluster.node(id).status().trouble();
         assert!(trouble.is_some(), "node {id} joined an empty cluster");
     }
     drop(tasks);
@@ -196,7 +198,7 @@ async fn messages_from_another_cluster_are_refused() {
         cluster
             .node(1)
             .status()
-            .trouble
+            .trouble()
             .is_some_and(|text| text.contains("[2]"))
     })
     .await;

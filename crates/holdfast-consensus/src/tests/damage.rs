@@ -131,7 +131,7 @@ async fn only_voter_serves_the_rows_beside_a_damaged_one() {
     assert!(cluster.disk(1).damage_row(&key("cold")));
     fail_on_a_read(&cluster, 1).await;
     restart(&mut cluster, 1).await;
-    let trouble = cluster.node(1).status().trouble.unwrap();
+    let trouble = cluster.node(1).status().trouble().unwrap();
     assert!(trouble.contains("data is damaged"), "{trouble}");
     assert!(
         cluster

@@ -54,7 +54,12 @@ async fn node_with_a_modified_row_is_quarantined() {
     forge_and_check(&cluster).await;
     let status = cluster.node(1).status();
     assert_eq!(status.role, Role::Quarantined);
-    assert!(status.trouble.unwrap().contains("do not match its digest"));
+    assert!(
+        status
+            .trouble()
+            .unwrap()
+            .contains("do not match its digest")
+    );
     let leader = cluster.leader_among(&[2, 3]).await;
     assert_eq!(cluster.get(leader, "a").await, Ok(Some(1)));
     cluster.down().await;
@@ -64,7 +69,7 @@ async fn node_with_a_modified_row_is_quarantined() {
 async fn only_voter_with_a_modified_row_warns_and_serves() {
     let cluster = with_one_row(1).await;
     forge_and_check(&cluster).await;
-    let trouble = cluster.node(1).status().trouble.unwrap();
+    let trouble = cluster.node(1).status().trouble().unwrap();
     assert!(trouble.contains("do not match its digest"), "{trouble}");
     assert_eq!(cluster.get(1, "b").await, Ok(Some(2)));
     cluster.down().await;

@@ -54,7 +54,7 @@ async fn full_disks_are_reported_until_there_is_room() {
             cluster.node(id).full_disks() == full
         })
         .await;
-        let trouble = cluster.node(id).status().trouble.unwrap_or_default();
+        let trouble = cluster.node(id).status().trouble().unwrap_or_default();
         assert!(trouble.contains("full disks (nodes: 1, 3)"), "{trouble}");
     }
     cluster.put(1, "still-possible", 1).await;

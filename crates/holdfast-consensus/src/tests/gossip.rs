@@ -42,7 +42,7 @@ async fn leader_with_a_wrong_clock_hands_over() {
         status.leader.is_some_and(|id| id.0 != leader)
     })
     .await;
-    let trouble = cluster.node(leader).status().trouble.unwrap();
+    let trouble = cluster.node(leader).status().trouble().unwrap();
     assert!(trouble.contains("clock"), "{trouble}");
     cluster.put(leader, "b", 2).await;
     let after = cluster.node(leader).view().unwrap().position().time_ms;
@@ -67,8 +67,7 @@ async fn two_differing_clocks_of_three_are_disputed() {
     cluster.start(2).await;
     let inner = &cluster.node(1).inner;
     eventually("node 1 reports that the clocks differ", async || {
-        let trouble = inner.warning_text();
-        trouble.is_some_and(|trouble| trouble.contains("clock"))
+        inner.troubles().contains_key("clock")
     })
     .await;
     let trusted = inner.clock_check.lock().trusted;
@@ -134,12 +133,12 @@ async fn node_with_a_different_state_is_quarantined() {
         cluster.node(odd).status().role == Role::Quarantined
     })
     .await;
-    let trouble = cluster.node(odd).status().trouble.unwrap();
+    let trouble = cluster.node(odd).status().trouble().unwrap();
     assert!(trouble.contains("digest"), "{trouble}");
     assert!(cluster.node(odd).view().is_err());
     cluster.put(leader, "c", 3).await;
     let healthy = cluster.node(leader).status();
-    assert_eq!((healthy.role, healthy.trouble), (Role::Leader, None));
+    assert_eq!((healthy.role, healthy.trouble()), (Role::Leader, None));
     cluster.down().await;
 }
 
@@ -161,16 +160,16 @@ async fn long_round_trip_is_reported_if_it_lasts() {
         view.is_some_and(|view| view.rtt > inner.timing.round_trip_max())
     })
     .await;
-    let trouble = cluster.node(1).status().trouble.unwrap_or_default();
+    let trouble = cluster.node(1).status().trouble().unwrap_or_default();
     assert!(!trouble.contains("`wan`"), "{trouble}");
     eventually("it is reported with advice", async || {
-        let trouble = cluster.node(1).status().trouble;
+        let trouble = cluster.node(1).status().trouble();
         trouble.is_some_and(|text| text.contains("node 3") && text.contains("`wan`"))
     })
     .await;
     cluster.memory_net().heal();
     eventually("the warning is cleared", async || {
-        cluster.node(1).status().trouble.is_none()
+        cluster.node(1).status().trouble().is_none()
     })
     .await;
     cluster.down().await;
@@ -227,7 +226,7 @@ async fn node_with_a_quarantined_directory_does_not_serve() {
     let node = crate::start::Consensus::start(options).await.unwrap();
     let status = node.status();
     assert_eq!(status.role, Role::Quarantined);
-    assert!(status.trouble.unwrap().contains("entry 7"));
+    assert!(status.trouble().unwrap().contains("entry 7"));
     assert!(node.view().is_err());
     let refused = node
         .propose(Command::Tick { proposed_at_ms: 0 }, SOON)

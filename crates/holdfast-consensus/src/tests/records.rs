@@ -155,7 +155,7 @@ async fn node_with_another_store_in_its_record_is_quarantined() {
         cluster.node(follower).status().role == Role::Quarantined
     })
     .await;
-    let trouble = cluster.node(follower).status().trouble.unwrap();
+    let trouble = cluster.node(follower).status().trouble().unwrap();
     assert!(trouble.contains("another data directory"), "{trouble}");
     cluster.put(leader, "a", 1).await;
     cluster.down().await;
@@ -189,7 +189,7 @@ async fn disk_of_a_former_cluster_does_no_harm() {
     cluster.put(leader, "a", 1).await;
     for id in [1, 2] {
         let status = cluster.node(id).status();
-        assert_ne!(status.role, Role::Quarantined, "{:?}", status.trouble);
+        assert_ne!(status.role, Role::Quarantined, "{:?}", status.trouble());
     }
     // The leader's answers say nothing about the age of another cluster's state.
     let third = &cluster.node(3).inner;

@@ -77,7 +77,7 @@ async fn survivors_form_a_new_cluster_and_shut_out_the_others() {
         cluster.start(id).await;
         let status = cluster.node(id).status();
         assert_eq!(status.role, Role::Quarantined);
-        let trouble = status.trouble.unwrap();
+        let trouble = status.trouble().unwrap();
         assert!(trouble.contains("recovered without") && trouble.contains("cluster invite"));
     }
     cluster.down().await;

@@ -78,7 +78,7 @@ async fn is_quarantined(cluster: &Cluster, id: u64) {
         cluster.node(id).status().role == Role::Quarantined
     })
     .await;
-    let trouble = cluster.node(id).status().trouble.unwrap();
+    let trouble = cluster.node(id).status().trouble().unwrap();
     assert!(trouble.contains("lost entries"), "{trouble}");
 }
 

@@ -75,13 +75,13 @@ async fn home_leader_with_a_hung_disk_is_replaced_until_it_recovers() {
             cluster
                 .node(1)
                 .status()
-                .trouble
+                .trouble()
                 .unwrap()
                 .contains("stalled")
         );
         set_sync_ms(&cluster, 1, 2);
         eventually("leadership to return", async || cluster.leader().await == 1).await;
-        assert_eq!(cluster.node(1).status().trouble, None);
+        assert_eq!(cluster.node(1).status().trouble(), None);
         cluster.down().await;
     }
 }

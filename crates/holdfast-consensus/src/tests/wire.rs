@@ -150,7 +150,7 @@ fn lease_requests() -> [(&'static str, Ask); 3] {
     ]
 }
 
-fn lease_responses() -> [(&'static str, Answer); 2] {
+fn lease_responses() -> [(&'static str, Answer); 3] {
     let granted = pb::LeaseResponse {
         round: Some(lease_round()),
         duration_us: 300,
@@ -163,6 +163,18 @@ fn lease_responses() -> [(&'static str, Answer); 2] {
     [
         ("granted", Answer::Lease(granted)),
         ("pong-of-holder", Answer::Ping(holds)),
+        (
+            "pong-with-view",
+            Answer::Ping(pb::PingResponse {
+                view: Some(pb::OwnView {
+                    contacts: vec![pb::own_view::Contact { peer: 2, age_ms: 5 }],
+                    staleness_ms: Some(7),
+                    clock_wrong: true,
+                    audit_failing: true,
+                }),
+                ..pb::PingResponse::default()
+            }),
+        ),
     ]
 }
 
@@ -203,6 +215,7 @@ fn pong() -> pb::PingResponse {
         holds_read_lease: false,
         software_commit: String::new(),
         disk_delay_ms: None,
+        view: None,
     }
 }
 

@@ -377,6 +377,7 @@ impl Replica for MemoryReplica {
             matched: Some(committed),
             rtt_us: None,
             clock_skew_ms: None,
+            view: None,
         };
         let mut status = ReplicaStatus {
             node: self.id,
@@ -392,7 +393,7 @@ impl Replica for MemoryReplica {
             applied: own.applied(&cluster).position.index,
             quorum_age_ms: available.then_some(0),
             members: cluster.members.iter().map(member).collect(),
-            trouble: None,
+            troubles: [].into(),
         };
         if let Some(edit) = &own.edit_status {
             edit(&mut status);

@@ -150,7 +150,7 @@ impl Base {
 
     /// The error of a removed node. It has discarded its keys, but unsealing it would not help.
     fn removed(&self) -> Refusal {
-        let why = self.barrier.replica().status().trouble;
+        let why = self.barrier.replica().status().trouble();
         Refusal::Unavailable(why.unwrap_or_else(|| "this node was removed".to_owned()))
     }
 
@@ -159,7 +159,7 @@ impl Base {
         let status = self.barrier.replica().status();
         if matches!(status.role, Role::Quarantined | Role::Stopped) {
             let why = status
-                .trouble
+                .trouble()
                 .unwrap_or_else(|| "this node is out of service".to_owned());
             return Refusal::Unavailable(why);
         }

@@ -71,7 +71,7 @@ pub(crate) fn health(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
         body["cluster_name"] = Json::from(name.as_str());
         body["cluster_id"] = Json::from(cluster.to_string());
     }
-    if let Some(trouble) = status.trouble {
+    if let Some(trouble) = status.trouble() {
         body["trouble"] = Json::from(trouble);
     }
     let mut reply = Reply::bare(body);

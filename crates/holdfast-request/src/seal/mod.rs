@@ -65,7 +65,7 @@ fn shown_seal(base: &Base, status: &SealStatus) -> Json {
     }
     if base.barrier.replica().is_removed() {
         shown["removed_from_cluster"] = Json::from(true);
-        shown["trouble"] = Json::from(base.barrier.replica().status().trouble);
+        shown["trouble"] = Json::from(base.barrier.replica().status().trouble());
     }
     if base.barrier.is_outbound_paused() == Ok(true) {
         shown["outbound_paused"] = Json::from(true);

@@ -82,7 +82,7 @@ fn node(sheet: &mut Sheet, base: &Base, certificates: Certificates, status: &Rep
     sheet.flag(
         "warning",
         "1 if this node reports a problem in sys/health",
-        status.trouble.is_some(),
+        status.trouble().is_some(),
     );
     let expiry = [("peer", certificates.peer), ("api", certificates.api)];
     let expiry = expiry.into_iter().filter_map(|(name, at)| {

@@ -215,6 +215,7 @@ mod tests {
             matched: None,
             rtt_us: None,
             clock_skew_ms: None,
+            view: None,
         };
         ReplicaStatus {
             node: NodeId(1),
@@ -226,7 +227,7 @@ mod tests {
             applied: 5_000,
             quorum_age_ms: Some(0),
             members: (1..=voters + u64::from(learner)).map(member).collect(),
-            trouble: None,
+            troubles: [].into(),
         }
     }
 

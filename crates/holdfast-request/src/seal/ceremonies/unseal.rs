@@ -15,7 +15,7 @@ pub(crate) async fn unseal(
 ) -> Result<Reply, Refusal> {
     if base.barrier.replica().is_removed() {
         // Its shares would never count.
-        let why = base.barrier.replica().status().trouble;
+        let why = base.barrier.replica().status().trouble();
         let why = why.unwrap_or_else(|| "this node was removed from the cluster".to_owned());
         return Err(Refusal::Invalid(why));
     }
