@@ -1,6 +1,7 @@
 //! The checks of a production cluster. They do no I/O: `holdfast operator check` and the web UI collect the [`Facts`].
 
 mod facts;
+pub mod health;
 pub mod majority;
 mod rehearsals;
 mod report;
