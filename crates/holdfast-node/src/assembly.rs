@@ -84,7 +84,9 @@ impl Assembly {
                 .supervise("snapshots", || saver.run_snapshots(leads))
                 .await;
         };
+        let auditor = Arc::clone(&core);
         let mut tasks = vec![
+            on(host, async move { auditor.run_audit_health().await }),
             on(host, watch_seal),
             on(host, leader_work),
             on(host, snapshots),

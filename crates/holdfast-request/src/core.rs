@@ -308,6 +308,24 @@ impl Core {
         self.barrier().during_each_unseal(start).await;
     }
 
+    /// Tells the peers whether this node can audit.
+    pub async fn run_audit_health(&self) {
+        loop {
+            tokio::time::sleep(Duration::from_millis(500)).await;
+            self.barrier()
+                .replica()
+                .set_audit_failing(self.is_audit_failing());
+        }
+    }
+
+    pub(crate) fn is_audit_failing(&self) -> bool {
+        // A load balancer sends no request from which this node would learn that the devices have changed.
+        self.devices.is_failing() && {
+            self.follow_stored_devices();
+            self.devices.is_failing()
+        }
+    }
+
     /// Stores when secrets were last read.
     pub async fn run_read_times(&self) {
         let start = || ReadTimes::run_read_times(&self.base);

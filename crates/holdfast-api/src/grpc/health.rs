@@ -16,13 +16,14 @@ impl health_server::Health for Health {
         request: Request<CheckRequest>,
     ) -> Result<Response<CheckResponse>, Status> {
         let (caller, _) = split(request);
-        let (data, _) = execute(&self.0, &caller, Call::new(Operation::Read, "sys/health"))
-            .await?
-            .data()?;
+        let call = Call::new(Operation::Read, "sys/health").query("standbyok", "true");
+        let reply = execute(&self.0, &caller, call).await?.reply()?;
+        let is_ready = matches!(reply.status, None | Some(200));
+        let data = reply.data.unwrap_or_default();
         let (initialized, sealed) = (flag(&data, "initialized"), flag(&data, "sealed"));
         let has_leader = flag(&data, "ha_connection_healthy");
         Ok(Response::new(CheckResponse {
-            serving: initialized && !sealed && has_leader,
+            serving: is_ready && initialized && !sealed && has_leader,
             initialized,
             sealed,
             standby: flag(&data, "standby"),

@@ -1,12 +1,14 @@
-//! What only this node knows, and what `sys/ha-status` and the metrics show about it and about disks.
+//! What only this node knows, and what `sys/ha-status` and the metrics show about it.
 
 use super::members::Authority;
 use super::settings::ClusterSettings;
+use crate::base::Base;
+use holdfast_audit::Devices;
 use holdfast_barrier::Barrier;
-use holdfast_contract::Client;
-use holdfast_machine::{DiskRoom, DiskSpace};
+use holdfast_contract::{Client, Refusal};
 use holdfast_types::NodeId;
 use holdfast_types::rfc3339;
+use holdfast_wire::{AnsweringNode, response};
 use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 use std::sync::OnceLock;
@@ -35,13 +37,11 @@ pub struct StartSettings {
 }
 
 /// A node's settings that need no restart, and the state of its configuration file.
-#[derive(Clone, Debug, Default, serde::Serialize)]
+#[derive(Clone, Debug, Default)]
 pub struct SettingsReport {
     /// What the node applies.
-    #[serde(flatten)]
     pub applied: ClusterSettings,
     /// The part from its file. Nodes that join through it inherit the keys of read leases.
-    #[serde(skip)]
     pub of_file: ClusterSettings,
     /// The further names that its certificate lacks.
     pub missing_tls_names: Vec<String>,
@@ -98,40 +98,48 @@ impl OwnState {
     }
 
     /// The facts about this node for `sys/ha-status`.
-    pub(crate) fn shown_own_state(&self, id: NodeId) -> Json {
-        let own = self;
-        let Certificates {
-            peer,
-            api,
-            authority,
-        } = *own.certificates.lock();
-        let seconds = |at: Option<i64>| {
-            let at = at.and_then(|at| u64::try_from(at).ok());
-            at.map(|at| rfc3339(at.saturating_mul(1000)))
+    pub(crate) fn shown_own_state(
+        &self,
+        base: &Base,
+        id: NodeId,
+        devices: &Devices,
+    ) -> Result<Json, Refusal> {
+        let time = |seconds: Option<i64>| {
+            Some(rfc3339(u64::try_from(seconds?).ok()?.saturating_mul(1000)))
         };
-        let read_ms = own.metrics_read_ms.load(Ordering::Relaxed);
-        let settings = own.settings.get();
-        let mut shown = json!(*own.report.lock());
-        shown["node_id"] = json!(id.0);
-        shown["timing"] = json!(settings.map(|settings| &settings.timing));
-        shown["home_region"] = json!(settings.map(|settings| &settings.home_region));
-        shown["metrics_read_time"] = json!((read_ms > 0).then(|| rfc3339(read_ms)));
-        shown["peer_certificate_expires"] = json!(seconds(peer));
-        shown["api_certificate_expires"] = json!(seconds(api));
-        shown["ca_certificate_expires"] = json!(seconds(authority));
-        shown
+        let (certificates, report) = (self.certificates(), self.report.lock().clone());
+        let read_ms = self.metrics_read_ms.load(Ordering::Relaxed);
+        let (replica, wall_ms) = (base.barrier.replica(), base.barrier.environment().wall_ms());
+        let view = replica.view().map_err(|why| base.fault(&why))?;
+        let leases = replica.read_lease_status();
+        let failing = devices
+            .states()
+            .into_iter()
+            .filter(|device| device.is_failing);
+        let settings = self.settings.get();
+        let mut displayed = json!(report.applied);
+        displayed["timing"] = json!(settings.map(|settings| &settings.timing));
+        displayed["home_region"] = json!(settings.map(|settings| &settings.home_region));
+        displayed["local_reads"] = leases.local_reads.into();
+        displayed["quorum_reads"] = base.metrics.quorum_reads.get().into();
+        let facts = AnsweringNode {
+            node_id: id.0,
+            data_format: view.format().map_err(|why| base.fault(&why))?,
+            cluster_time_ahead_ms: Some(view.position().time_ms.saturating_sub(wall_ms)),
+            metrics_read_time: (read_ms > 0).then(|| rfc3339(read_ms)),
+            peer_certificate_expires: time(certificates.peer),
+            api_certificate_expires: time(certificates.api),
+            ca_certificate_expires: time(certificates.authority),
+            read_lease: leases.holders.contains(&id),
+            read_leases: report.applied.read_leases,
+            read_lease_holders: report.applied.read_lease_holders,
+            read_lease_regions: report.applied.read_lease_regions,
+            missing_tls_names: Some(report.missing_tls_names),
+            configuration_error: report.configuration_error,
+            pending_restart: Some(report.pending_restart),
+            pending_reload: Some(report.pending_reload),
+            failing_audit_devices: Some(failing.map(|device| device.accessor).collect()),
+        };
+        Ok(response(&facts, displayed))
     }
-}
-
-/// Adds the disk of a node to what is shown about it.
-pub(crate) fn show_disk(disks: &[(NodeId, DiskSpace)], id: NodeId, shown: &mut Json) {
-    let found = disks.iter().find(|(node, _)| *node == id);
-    let Some((_, space)) = found else { return };
-    shown["disk_free_bytes"] = space.free.into();
-    shown["disk_total_bytes"] = space.total.into();
-    shown["disk_room"] = Json::from(match space.room() {
-        DiskRoom::Enough => "enough",
-        DiskRoom::Low => "low",
-        DiskRoom::Full | DiskRoom::Exhausted => "full",
-    });
 }

@@ -1,12 +1,14 @@
 //! `sys/health`, `sys/leader`, `sys/ha-status` and `sys/step-down`.
 
-use super::own_state;
 use crate::base::Base;
 use crate::cluster::own_state::OwnState;
+use holdfast_audit::Devices;
 use holdfast_barrier::Barrier;
 use holdfast_contract::{Fields, Refusal, Reply};
-use holdfast_machine::{MemberStatus, ReplicaStatus, Role};
+use holdfast_machine::{DiskRoom, MemberStatus, ReplicaStatus, Role};
+use holdfast_readiness::health::{ClusterHealth, NodeFault, SILENT_MS};
 use holdfast_types::NodeId;
+use holdfast_wire::{DiskLevel, HaMember, MemberView, NodeHealth, response};
 use serde_json::{Value as Json, json};
 use std::time::Duration;
 
@@ -17,7 +19,19 @@ pub(crate) const CLUSTER_ACTION_TIME: Duration = Duration::from_secs(10);
 /// Enterprise.
 const API_VERSION: &str = "2.0.1";
 
-pub(crate) fn health(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
+/// Whether a node that is unsealed fails most requests.
+fn is_unhealthy(status: &ReplicaStatus) -> bool {
+    matches!(status.role, Role::Quarantined | Role::Stopped)
+        || status.leader.is_none()
+        || member(status, status.node).is_some_and(|own| own.disk_stalled)
+        || status.role != Role::Leader && status.quorum_age_ms.is_none_or(|ms| ms >= SILENT_MS)
+}
+
+pub(crate) fn health(
+    base: &Base,
+    fields: &Fields,
+    is_audit_failing: bool,
+) -> Result<Reply, Refusal> {
     let seal = base.barrier.seal_status().map_err(|why| base.fault(&why))?;
     let status = base.barrier.replica().status();
     let standby = status.role != Role::Leader;
@@ -27,10 +41,7 @@ pub(crate) fn health(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
         ("uninitcode", 501)
     } else if seal.sealed {
         ("sealedcode", 503)
-    } else if matches!(status.role, Role::Quarantined | Role::Stopped)
-        || status.leader.is_none()
-        || member(&status, status.node).is_some_and(|own| own.disk_stalled)
-    {
+    } else if is_audit_failing || is_unhealthy(&status) {
         ("haunhealthycode", 474)
     } else if standby && !standby_ok {
         ("standbycode", 429)
@@ -55,8 +66,6 @@ pub(crate) fn health(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
         "replication_performance_mode": "disabled",
         "replication_dr_mode": "disabled",
         "server_time_utc": base.barrier.environment().wall_ms() / 1000,
-        // Clients split this version at its dots, and expect three parts.
-        "version": format!("{API_VERSION}+holdfast-{}", base.info.version.replace('.', "-")),
         "enterprise": false,
         "echo_duration_ms": leader.and_then(|leader| leader.rtt_us).unwrap_or(0) / 1000,
         "clock_skew_ms": leader.and_then(|leader| leader.clock_skew_ms).unwrap_or(0),
@@ -71,10 +80,20 @@ pub(crate) fn health(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
         body["cluster_name"] = Json::from(name.as_str());
         body["cluster_id"] = Json::from(cluster.to_string());
     }
-    if let Some(trouble) = status.trouble() {
-        body["trouble"] = Json::from(trouble);
-    }
-    let mut reply = Reply::bare(body);
+    let troubles = status
+        .troubles
+        .iter()
+        .map(|(kind, text)| ((*kind).to_owned(), text.clone()));
+    let facts = NodeHealth {
+        // Clients split this version at its dots, and expect three parts.
+        version: format!(
+            "{API_VERSION}+holdfast-{}",
+            base.info.version.replace('.', "-")
+        ),
+        trouble: status.trouble(),
+        troubles: (!status.troubles.is_empty()).then(|| troubles.collect()),
+    };
+    let mut reply = Reply::bare(response(&facts, body));
     reply.status = Some(code);
     Ok(reply)
 }
@@ -97,27 +116,68 @@ pub(crate) fn leader(barrier: &Barrier) -> Json {
     })
 }
 
-pub(crate) fn ha_status(base: &Base, own_state: &OwnState) -> Result<Json, Refusal> {
+/// The input of the health model, in the order of the status.
+pub(crate) fn member_facts(barrier: &Barrier, status: &ReplicaStatus) -> Vec<HaMember> {
+    let disks = barrier.replica().disks();
+    let facts = |member: &MemberStatus| {
+        let disk = disks.iter().find(|(node, _)| *node == member.id);
+        HaMember {
+            node_id: member.id.0,
+            api_address: member.api_addr.clone(),
+            active_node: status.leader == Some(member.id),
+            voter: member.voter,
+            region: member.region.clone(),
+            redundancy_zone: member.zone.clone(),
+            sealed: (member.id == status.node)
+                .then(|| barrier.is_sealed())
+                .or(member.sealed),
+            quarantined: member.quarantined,
+            disk_stalled: Some(member.disk_stalled),
+            last_contact_ms: member.last_contact_ms,
+            last_index: member.last_index,
+            clock_skew_ms: member.clock_skew_ms.unwrap_or(0),
+            disk_free_bytes: disk.map(|(_, space)| space.free),
+            disk_room: disk.map(|(_, space)| match space.room() {
+                DiskRoom::Enough => DiskLevel::Enough,
+                DiskRoom::Low => DiskLevel::Low,
+                DiskRoom::Full | DiskRoom::Exhausted => DiskLevel::Full,
+            }),
+            view: member.view.as_ref().map(|view| MemberView {
+                peer_contact_ms: view.contact_ms.clone(),
+                staleness_ms: view.staleness_ms,
+                clock_wrong: view.clock_wrong,
+                audit_failing: view.audit_failing,
+            }),
+        }
+    };
+    status.members.iter().map(facts).collect()
+}
+
+pub(crate) fn ha_status(
+    base: &Base,
+    own_state: &OwnState,
+    devices: &Devices,
+) -> Result<Json, Refusal> {
     let replica = base.barrier.replica();
     let (status, disks) = (replica.status(), replica.disks());
     let leases = replica.read_lease_status();
-    let nodes: Vec<Json> = status
-        .members
-        .iter()
-        .map(|member| {
-            let mut shown = shown_member(&status, member);
-            own_state::show_disk(&disks, member.id, &mut shown);
-            shown["read_lease"] = leases.holders.contains(&member.id).into();
-            shown
-        })
-        .collect();
-    let format = replica.view().and_then(|view| view.format());
-    let mut own = own_state.shown_own_state(status.node);
-    own["data_format"] = format.map_err(|why| base.fault(&why))?.into();
-    own["read_lease"] = leases.holders.contains(&status.node).into();
-    own["local_reads"] = leases.local_reads.into();
-    own["quorum_reads"] = base.metrics.quorum_reads.get().into();
-    Ok(json!({ "nodes": nodes, "answered_by": own }))
+    let facts = member_facts(&base.barrier, &status);
+    let health = ClusterHealth::of(&facts);
+    let nodes = status.members.iter().zip(&facts).map(|(member, facts)| {
+        let mut shown = response(facts, shown_member(member));
+        if let Some((_, space)) = disks.iter().find(|(node, _)| *node == member.id) {
+            shown["disk_total_bytes"] = space.total.into();
+        }
+        shown["read_lease"] = leases.holders.contains(&member.id).into();
+        shown["fault"] = json!(health.fault(facts).map(NodeFault::label));
+        response(&shown, json!(health.without(&[facts.node_id])))
+    });
+    Ok(json!({
+        "nodes": nodes.collect::<Json>(),
+        "answered_by": own_state.shown_own_state(base, status.node, devices)?,
+        "regions": health.regions(),
+        "failure_tolerance": health.failure_tolerance(),
+    }))
 }
 
 pub(crate) fn node_addresses(barrier: &Barrier) -> Reply {
@@ -152,30 +212,18 @@ pub(crate) async fn step_down(barrier: &Barrier, fields: &Fields) -> Result<Repl
         .map_err(|why| Refusal::Unavailable(why.to_string()))
 }
 
-fn shown_member(status: &ReplicaStatus, member: &MemberStatus) -> Json {
+fn shown_member(member: &MemberStatus) -> Json {
     json!({
         "hostname": format!("node-{}", member.id),
-        "node_id": member.id.0,
-        "api_address": member.api_addr,
         "cluster_address": member.peer_addr,
-        "active_node": status.leader == Some(member.id),
-        "voter": member.voter,
-        "region": member.region,
-        "sealed": member.sealed,
-        "quarantined": member.quarantined,
-        "disk_stalled": member.disk_stalled,
         "last_echo": null,
-        "last_contact_ms": member.last_contact_ms,
         "matched_index": member.matched,
-        "last_index": member.last_index,
         "rtt_us": member.rtt_us,
         "echo_duration_ms": member.rtt_us.unwrap_or(0) / 1000,
-        "clock_skew_ms": member.clock_skew_ms.unwrap_or(0),
         "version": api_version(&member.version),
         "commit": Some(&member.commit).filter(|commit| !commit.is_empty()),
         "newest_data_format": member.newest_format,
         "upgrade_version": "",
-        "redundancy_zone": member.zone,
     })
 }
 

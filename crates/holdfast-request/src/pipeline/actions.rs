@@ -116,9 +116,11 @@ impl Core {
             NodeAction::RemoveAutomaticSeal => automatic::remove_automatic_seal(base, fields).await,
             NodeAction::RecoveryPlan => recovery::recovery_plan(base),
             NodeAction::Recover => recovery::recover(base, fields, request).await,
-            NodeAction::Health => status::health(base, fields),
+            NodeAction::Health => status::health(base, fields, self.is_audit_failing()),
             NodeAction::Leader => Ok(Reply::bare(status::leader(barrier))),
-            NodeAction::HaStatus => status::ha_status(base, &self.own_state).map(Reply::doubled),
+            NodeAction::HaStatus => {
+                status::ha_status(base, &self.own_state, &self.devices).map(Reply::doubled)
+            }
             NodeAction::Nodes => Ok(status::node_addresses(barrier)),
             NodeAction::StepDown => status::step_down(barrier, fields).await,
             NodeAction::Members(action) => {

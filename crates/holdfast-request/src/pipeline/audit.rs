@@ -127,6 +127,16 @@ impl Core {
         Ok(())
     }
 
+    /// Makes the devices match the local state, unless this node is sealed.
+    pub(crate) fn follow_stored_devices(&self) {
+        if let Ok(mut txn) = self.barrier().begin_local() {
+            let settings = Settings::load(&mut txn).map_err(Refusal::from);
+            if let Err(error) = settings.and_then(|settings| self.follow_devices(&txn, &settings)) {
+                tracing::error!(%error, "cannot read the audit settings");
+            }
+        }
+    }
+
     fn follow_devices(
         &self,
         txn: &Txn,
@@ -274,12 +284,7 @@ impl Core {
         }
         trail.exempt = true;
         // This can be the first request of an unseal, such as the one for a root token after a restore.
-        if let Ok(mut txn) = self.barrier().begin_local() {
-            let settings = Settings::load(&mut txn).map_err(Refusal::from);
-            if let Err(error) = settings.and_then(|settings| self.follow_devices(&txn, &settings)) {
-                tracing::error!(%error, "cannot read the audit settings");
-            }
-        }
+        self.follow_stored_devices();
         let mount = Mount {
             path: "sys/",
             kind: "system",

@@ -14,6 +14,7 @@ use crate::base::request::{Request, authenticate};
 use crate::cluster::status::{CLUSTER_ACTION_TIME, api_version};
 use holdfast_barrier::{CommitError, Completed, SealStatus};
 use holdfast_contract::{Fields, Refusal, Reply};
+use holdfast_wire::{SealSummary, response};
 use serde_json::{Value as Json, json};
 
 /// `sys/seal`.
@@ -37,20 +38,16 @@ pub(crate) async fn seal_cluster(base: &Base, request: &Request) -> Result<Reply
 /// `sys/seal-status`.
 pub(crate) fn seal_status(base: &Base) -> Result<Reply, Refusal> {
     let status = base.barrier.seal_status().map_err(|why| base.fault(&why))?;
-    Ok(Reply::bare(shown_seal(base, &status)))
+    Ok(Reply::bare(shown_seal(base, &status)?))
 }
 
-fn shown_seal(base: &Base, status: &SealStatus) -> Json {
+fn shown_seal(base: &Base, status: &SealStatus) -> Result<Json, Refusal> {
     let kind = match status.automatic.as_str() {
         "" => "shamir",
         automatic => automatic,
     };
     let mut shown = json!({
         "type": kind,
-        "initialized": status.initialized,
-        "sealed": status.sealed,
-        "t": status.threshold,
-        "n": status.shares,
         "progress": status.progress,
         "nonce": status.nonce,
         "version": api_version(&base.info.version),
@@ -65,16 +62,27 @@ fn shown_seal(base: &Base, status: &SealStatus) -> Json {
     }
     if base.barrier.replica().is_removed() {
         shown["removed_from_cluster"] = Json::from(true);
-        shown["trouble"] = Json::from(base.barrier.replica().status().trouble());
     }
-    if base.barrier.is_outbound_paused() == Ok(true) {
-        shown["outbound_paused"] = Json::from(true);
-    }
-    if matches!(base.barrier.config(), Ok(Some(config)) if config.next.is_some()) {
-        shown["two_share_sets"] = Json::from(true);
+    if let Some(trouble) = base.barrier.replica().status().trouble() {
+        shown["trouble"] = trouble.into();
     }
     automatic::show(status, &mut shown);
-    shown
+    let is_paused = base
+        .barrier
+        .is_outbound_paused()
+        .map_err(|why| base.fault(&why))?;
+    let config = base.barrier.config().map_err(|why| base.fault(&why))?;
+    let facts = SealSummary {
+        initialized: status.initialized,
+        sealed: status.sealed,
+        threshold: status.threshold,
+        shares: status.shares,
+        outbound_paused: is_paused.then_some(true),
+        two_share_sets: config
+            .is_some_and(|config| config.next.is_some())
+            .then_some(true),
+    };
+    Ok(response(&facts, shown))
 }
 
 fn count(fields: &Fields, name: &str) -> Result<u8, Refusal> {

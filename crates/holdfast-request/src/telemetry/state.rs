@@ -10,11 +10,13 @@ use crate::base::Base;
 use crate::cluster::members::Observed;
 use crate::cluster::own_state::Certificates;
 use crate::cluster::snapshots::schedule;
+use crate::cluster::status::member_facts;
 use crate::features::anomalies::Accesses;
 use crate::seal::holders::custody::Roster;
 use holdfast_audit::Devices;
 use holdfast_barrier::{Barrier, Tally, Txn, TxnError};
 use holdfast_machine::{MemberStatus, ReplicaStatus, Role};
+use holdfast_readiness::health::ClusterHealth;
 use prometheus_client::registry::{Registry, Unit};
 
 /// A node that was not heard of for this long is unreachable.
@@ -133,6 +135,19 @@ fn raft(sheet: &mut Sheet, barrier: &Barrier, status: &ReplicaStatus) {
     );
     let voters = status.members.iter().filter(|member| member.voter).count();
     sheet.number("raft_voters", "Number of voters", voters as u64);
+    let members = member_facts(barrier, status);
+    let health = ClusterHealth::of(&members);
+    sheet.numbers(
+        "failure_tolerance",
+        "Number of nodes that can fail without stopping writes; missing while nodes of 0.3.0 hide their links",
+        None,
+        health.unreported_links().is_empty().then(|| (Labels::new(), health.failure_tolerance())),
+    );
+    sheet.number(
+        "broken_links",
+        "Number of pairs of running nodes that cannot reach each other",
+        health.broken_links().len() as u64,
+    );
     let age_ms = barrier.replica().staleness_ms();
     sheet.seconds(
         "raft_state_age",
@@ -369,6 +384,12 @@ fn audit(sheet: &mut Sheet, devices: &Devices) {
         "audit_failures",
         "Number of audit records that the device could not store",
         device(|one| one.failures),
+    );
+    sheet.numbers(
+        "audit_failing",
+        "1 if the device fails to store or to send this node's records",
+        None,
+        device(|one| one.is_failing.into()),
     );
     sheet.numbers(
         "audit_waiting",

@@ -2,10 +2,11 @@
 
 use super::autopilot::{self, MIN_QUORUM, Settings};
 use crate::cluster::members::Observed;
-use crate::cluster::status::role_name;
+use crate::cluster::status::{member_facts, role_name};
 use holdfast_barrier::Barrier;
 use holdfast_contract::{Call, Context, Refusal, Reply};
 use holdfast_machine::{MemberStatus, ReplicaStatus, Role};
+use holdfast_readiness::health::{ClusterHealth, answers};
 use holdfast_types::format_go_duration;
 use holdfast_types::rfc3339;
 use serde_json::{Map, Value as Json, json};
@@ -50,10 +51,15 @@ pub(crate) fn show_state(barrier: &Barrier, observed: &Observed) -> Result<Reply
     let mut seen = observed.seen.lock();
     seen.update(&status, &settings, now);
     let mut servers = Map::new();
-    let mut healthy_voters = 0;
-    for member in &status.members {
-        let healthy_since = seen.of(member.id).and_then(|seen| seen.healthy_since);
-        healthy_voters += usize::from(member.voter && healthy_since.is_some());
+    let facts = member_facts(barrier, &status);
+    // Scripts wait for this tolerance between two nodes of a rolling upgrade. A warning names the assumption.
+    let health = ClusterHealth::of(&facts).assuming_unreported_links();
+    for (member, facts) in status.members.iter().zip(&facts) {
+        // The settings decide when a silent node is unhealthy. Autopilot promotes a sealed node nevertheless.
+        let has_fault =
+            facts.sealed == Some(true) || answers(facts) && health.fault(facts).is_some();
+        let seen = seen.of(member.id).filter(|_| !has_fault);
+        let healthy_since = seen.and_then(|seen| seen.healthy_since);
         let stable_since = healthy_since.map(|at| {
             let ms = now.saturating_duration_since(at).as_millis();
             rfc3339(wall_ms.saturating_sub(u64::try_from(ms).unwrap_or(u64::MAX)))
@@ -67,17 +73,21 @@ pub(crate) fn show_state(barrier: &Barrier, observed: &Observed) -> Result<Reply
         members.map(|member| member.id.to_string()).collect()
     };
     let voters = ids(true);
-    let tolerance = healthy_voters.saturating_sub(voters.len() / 2 + 1);
+    let tolerance = health.failure_tolerance();
     let all_healthy = servers.values().all(|server| server["healthy"] == true);
-    Ok(Reply::json(json!({
-        "healthy": all_healthy,
+    let reply = Reply::json(json!({
+        "healthy": all_healthy && status.leader.is_some() && health.broken_links().is_empty(),
         "failure_tolerance": tolerance,
         "optimistic_failure_tolerance": tolerance,
         "leader": status.leader.map(|id| id.to_string()).unwrap_or_default(),
         "voters": voters,
         "non_voters": ids(false),
         "servers": servers,
-    })))
+    }));
+    Ok(match health.unreported_links()[..] {
+        [] => reply,
+        _ => reply.warn("The links between nodes of an older version were not examined. `holdfast operator members can-stop` examines them."),
+    })
 }
 
 fn show_server(

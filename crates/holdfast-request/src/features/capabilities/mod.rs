@@ -18,6 +18,7 @@ use holdfast_contract::{
 };
 use holdfast_types::CanonPath;
 use holdfast_types::limits::{CAPABILITY_PATHS_MAX, TXN_ASSERTS_MAX};
+use holdfast_wire::{PathAccess, TokenWithAccess, response};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 
@@ -648,30 +649,30 @@ pub(crate) fn who(ctx: &mut Context<'_>, path: CanonPath) -> Result<Object, Refu
     };
     let wanted = |record: &TokenRecord| !own(record).is_empty();
     let (found, all_tokens) = tokens::search(ctx.txn, ctx.namespace, SHOWN_MAX, wanted)?;
-    let token = |record: &Arc<TokenRecord>| {
-        json!({
-            "accessor": record.accessor,
-            "display_name": record.display_name,
-            "entity_id": record.entity_id,
-            "policies": own(record),
-        })
+    let token = |record: &Arc<TokenRecord>| TokenWithAccess {
+        accessor: record.accessor.clone(),
+        display_name: record.display_name.clone(),
+        entity_id: record.entity_id.clone(),
+        policies: own(record),
     };
     // Those from before a restore are still stored, but nobody can use them.
     let is_usable = |record: &&Arc<TokenRecord>| !ctx.txn.was_restored_since(record.created_ms);
-    let tokens: Vec<Json> = found.values().filter(is_usable).map(token).collect();
+    let tokens = found.values().filter(is_usable).map(token).collect();
     let (holders, all_holders) =
         holdfast_identity::holders(ctx.txn, ctx.namespace, &applying, EXAMINED_MAX)?;
     complete &= all_tokens && all_holders && holders.len() <= SHOWN_MAX;
     let holders = holders.into_iter().take(SHOWN_MAX).map(|holder| {
         json!({ "type": holder.kind, "id": holder.id, "name": holder.name, "policies": holder.policies })
     });
-    let mut data = Object::new();
-    data.insert("path".to_owned(), path.to_string().into());
-    data.insert("policies".to_owned(), shown.into());
-    data.insert("identities".to_owned(), holders.collect());
-    data.insert("tokens".to_owned(), tokens.into());
-    data.insert("complete".to_owned(), complete.into());
-    Ok(data)
+    let facts = PathAccess {
+        tokens,
+        tokens_complete: Some(all_tokens),
+        complete,
+    };
+    let displayed = json!({ "path": path.to_string(), "policies": shown, "identities": holders.collect::<Json>() });
+    Ok(Reply::json(response(&facts, displayed))
+        .data
+        .unwrap_or_default())
 }
 
 /// What a stored policy grants on a path, given with its [`names`]; `None` if no rule matches. Templates count as wildcards.

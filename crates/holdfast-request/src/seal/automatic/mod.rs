@@ -11,6 +11,7 @@ use holdfast_barrier::{
 };
 use holdfast_contract::{Fields, Refusal, Reply};
 use holdfast_types::rfc3339;
+use holdfast_wire::{AutoSeal, AutoSealState, AutoSeals};
 use serde_json::{Value as Json, json};
 use std::time::Duration;
 
@@ -85,9 +86,9 @@ pub(crate) fn share_names(
 pub(crate) async fn automatic_seals(base: &Base) -> Result<Reply, Refusal> {
     let reports = base.barrier.seal_reports().await;
     let reports = reports.map_err(|why| base.fault(&why))?;
-    let node = base.barrier.replica().status().node.0;
-    let seals: Vec<Json> = reports.iter().map(shown_report).collect();
-    Ok(Reply::json(json!({ "node_id": node, "seals": seals })))
+    let node_id = base.barrier.replica().status().node.0;
+    let seals = reports.iter().map(shown_report).collect();
+    Ok(Reply::json(json!(AutoSeals { node_id, seals })))
 }
 
 pub(crate) async fn add_automatic_seal(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
@@ -121,18 +122,18 @@ fn name(fields: &Fields) -> Result<&str, Refusal> {
     name.ok_or_else(|| Refusal::field("name", "is required"))
 }
 
-fn shown_report(report: &SealReport) -> Json {
+fn shown_report(report: &SealReport) -> AutoSeal {
     let (state, error) = match &report.state {
-        SealState::Works => ("works", None),
-        SealState::Fails(error) => ("fails", Some(error.to_string())),
-        SealState::NotConfigured => ("not configured on this node", None),
-        SealState::NotAdded => ("not added to the cluster", None),
+        SealState::Works => (AutoSealState::Works, None),
+        SealState::Fails(error) => (AutoSealState::Fails, Some(error.to_string())),
+        SealState::NotConfigured => (AutoSealState::NotConfigured, None),
+        SealState::NotAdded => (AutoSealState::NotAdded, None),
     };
-    json!({
-        "name": report.name,
-        "type": report.kind,
-        "created_time": report.created_ms.map(rfc3339),
-        "state": state,
-        "error": error,
-    })
+    AutoSeal {
+        name: report.name.clone(),
+        kind: report.kind.clone(),
+        created_time: report.created_ms.map(rfc3339),
+        state,
+        error,
+    }
 }

@@ -29,7 +29,7 @@ pub(crate) async fn unseal(
         base.barrier.submit_share(share, from).await
     };
     let status = status.map_err(|why| refused_share(base, why))?;
-    let mut shown = shown_seal(base, &status);
+    let mut shown = shown_seal(base, &status)?;
     if status.repeated {
         let text = "this share had been given already, and counts once: another holder must give the next one";
         shown["warnings"] = json!([text]);

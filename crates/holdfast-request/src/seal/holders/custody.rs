@@ -14,6 +14,7 @@ use holdfast_barrier::{
 };
 use holdfast_contract::{Call, Context, Fields, Refusal, Reply};
 use holdfast_types::rfc3339;
+use holdfast_wire::{CustodyCounts, HolderCustody, response};
 use serde_json::{Value as Json, json};
 
 /// Maximum age in days of a proof of custody that counts as recent.
@@ -88,15 +89,18 @@ impl Roster {
             let key = keys.iter().find(|key| key.recipient == *with);
             key.map_or(with, |key| &key.kind)
         });
-        json!({
-            "share": share,
-            "name": holder.map(|holder| &holder.name),
+        let facts = HolderCustody {
+            share,
+            name: holder.map(|holder| holder.name.clone()),
+            recent: self.is_recent(seal, share),
+        };
+        let displayed = json!({
             "fingerprint": holder.map(|holder| &holder.fingerprint),
             "keys": keys.iter().map(shown_key).collect::<Json>(),
             "last_proof": time(proofs.last()),
             "proved_with": proved_with,
-            "recent": self.is_recent(seal, share),
-        })
+        });
+        response(&facts, displayed)
     }
 
     pub(super) fn shown(&self) -> Json {
@@ -114,9 +118,6 @@ impl Roster {
             "version": set.version(),
             "threshold": set.threshold(),
             "holders": holders(&self.config.active),
-            "recent": self.custody.as_ref().map(|_| recent),
-            "wanted": wanted,
-            "days": PROOF_DAYS_MAX,
             "next": self.config.next.as_ref().map(holders),
             "proposed": null,
         });
@@ -124,7 +125,12 @@ impl Roster {
         if let Ok(proposed) = NewHolders::parse(&self.proposed) {
             proposed.show(&mut shown, "proposed");
         }
-        shown
+        let counts = CustodyCounts {
+            recent: self.custody.as_ref().map(|_| recent),
+            wanted,
+            days: PROOF_DAYS_MAX,
+        };
+        response(&counts, shown)
     }
 }
 
