@@ -133,9 +133,7 @@ async fn is_root(session: &Session) -> bool {
 /// `None` if a majority answers, or the token may not see the members.
 async fn why_no_leader(session: &Session) -> Option<String> {
     let answer = session.client.call(Request::get("sys/ha-status")).await;
-    let body = answer.ok()?.body?;
-    let lost = majority::lost(body["nodes"].as_array()?)?;
-    Some(format!("{}. {}", lost.what, lost.fix))
+    majority::explain(&answer.ok()?.body?)
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! The checks of a production cluster. They do no I/O: `holdfast operator check` and the web UI collect the [`Facts`].
+//! The health model, and the checks of a production cluster. `holdfast operator check` and the web UI only supply a
+//! [`FactSource`].
 
 mod facts;
 pub mod health;
@@ -7,7 +8,8 @@ mod rehearsals;
 mod report;
 mod rules;
 mod rules_of_nodes;
+mod rules_of_quorum;
 mod rules_of_settings;
 
-pub use facts::{Facts, Node, Part};
+pub use facts::{Fact, FactSource, Facts, Unknown, parse, read_members};
 pub use report::{Finding, Report, Weight};

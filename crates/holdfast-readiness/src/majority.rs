@@ -1,8 +1,9 @@
 //! Whether enough voting nodes answer for the cluster to have a leader.
 
-use serde_json::Value as Json;
+use holdfast_wire::{HaMember, HaStatus};
 
-/// A node that was not heard of for this long does not answer. The others ask it every second.
+/// A node that was not heard of for this long does not answer. It is less than the health model waits, because
+/// this explains a request that has just failed.
 const SILENT_MS: u64 = 3_000;
 
 /// A majority does not answer.
@@ -14,21 +15,25 @@ pub struct Lost {
     pub fix: String,
 }
 
+/// What to do, if a response of `sys/ha-status` shows that no majority answers.
+#[must_use]
+pub fn explain(status: &serde_json::Value) -> Option<String> {
+    let lost = lost(&crate::parse::<HaStatus>("", status).ok()?.nodes)?;
+    Some(format!("{}. {}", lost.what, lost.fix))
+}
+
 /// Whether too few voting nodes answer. `members` is the list of `sys/ha-status`.
 #[must_use]
-pub fn lost(members: &[Json]) -> Option<Lost> {
-    let voters = members.iter().filter(|member| member["voter"] == true);
-    let answers = |member: &&Json| {
-        let contact_ms = member["last_contact_ms"].as_u64();
-        contact_ms.is_some_and(|ms| ms < SILENT_MS)
-    };
-    let (left, silent): (Vec<&Json>, Vec<&Json>) = voters.partition(answers);
+pub fn lost(members: &[HaMember]) -> Option<Lost> {
+    let voters = members.iter().filter(|member| member.voter);
+    let answers = |member: &&HaMember| member.last_contact_ms.is_some_and(|ms| ms < SILENT_MS);
+    let (left, silent): (Vec<_>, Vec<_>) = voters.partition(answers);
     let count = left.len() + silent.len();
     let missing = (count / 2 + 1).saturating_sub(left.len());
     if count == 0 || missing == 0 {
         return None;
     }
-    let silent = silent.iter().map(|member| member["node_id"].to_string());
+    let silent = silent.iter().map(|member| member.node_id.to_string());
     let silent: Vec<String> = silent.collect();
     let start = match missing {
         1 => format!("Start node {}.", silent.join(" or ")),
@@ -48,11 +53,14 @@ pub fn lost(members: &[Json]) -> Option<Lost> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     /// Nodes with a vote, from 3. `None` was never heard of.
-    fn voters(contacts_ms: &[Option<u64>]) -> Vec<Json> {
-        let voter = |(id, ms): (u64, &Option<u64>)| json!({ "node_id": id, "voter": true, "last_contact_ms": ms });
+    fn voters(contacts_ms: &[Option<u64>]) -> Vec<HaMember> {
+        let voter = |(node_id, ms): (u64, &Option<u64>)| HaMember {
+            node_id,
+            last_contact_ms: *ms,
+            ..crate::health::tests::voters(1).remove(0)
+        };
         (3..).zip(contacts_ms).map(voter).collect()
     }
 
@@ -84,7 +92,10 @@ mod tests {
             ),
         ] {
             let mut members = voters(contacts);
-            members.push(json!({ "node_id": 9, "voter": false, "last_contact_ms": 1 }));
+            members.push(HaMember {
+                voter: false,
+                ..voters(&[up]).remove(0)
+            });
             let lost = lost(&members).unwrap();
             assert!(
                 lost.what.contains(what) && lost.fix.starts_with(fix),

@@ -1,7 +1,7 @@
 //! Runs all checks and collects their findings.
 
-use crate::facts::{Facts, Node, Part};
-use crate::{rehearsals, rules, rules_of_nodes, rules_of_settings};
+use crate::facts::{Fact, Facts, NodeFacts};
+use crate::{rehearsals, rules, rules_of_nodes, rules_of_quorum, rules_of_settings};
 
 /// How much a finding matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,23 +24,52 @@ pub struct Finding {
 /// The result of one check.
 #[derive(Default, Debug)]
 pub(crate) struct Checked {
-    pub(crate) findings: Vec<Finding>,
-    /// What could not be checked, and why.
-    pub(crate) unchecked: Vec<String>,
+    findings: Vec<Finding>,
+    /// Why parts could not be checked.
+    unchecked: Vec<String>,
+    /// Whether one of them may hide a serious finding.
+    is_in_doubt: bool,
 }
 
 impl Checked {
-    pub(crate) fn unchecked(why: String) -> Self {
-        Self {
-            unchecked: vec![why],
-            ..Self::default()
+    pub(crate) fn skip(&mut self, why: impl ToString) {
+        self.is_in_doubt = true;
+        self.skip_harmless(why);
+    }
+
+    /// For a part that gives only advice, or is about a feature that the server lacks.
+    pub(crate) fn skip_harmless(&mut self, why: impl ToString) {
+        let why = why.to_string();
+        if !self.unchecked.contains(&why) {
+            self.unchecked.push(why);
         }
     }
 
-    /// A fact about a node. If it could not be read, notes why.
-    pub(crate) fn known<'a, T>(&mut self, node: &Node, fact: &'a Part<T>) -> Option<&'a T> {
-        let note = |why| self.unchecked.push(format!("node {}: {why}", node.id));
-        fact.as_ref().map_err(note).ok()
+    pub(crate) fn skip_node(&mut self, id: u64, why: impl std::fmt::Display) {
+        self.skip(format!("node {id}: {why}"));
+    }
+
+    /// A field that older releases lack.
+    pub(crate) fn reported<T>(&mut self, id: u64, what: &str, field: Option<T>) -> Option<T> {
+        if field.is_none() {
+            self.skip_node(id, format!("it does not report {what}"));
+        }
+        field
+    }
+
+    /// A fact of each node that has supplied it. Notes why the others have not.
+    pub(crate) fn of_nodes<'a, T>(
+        &mut self,
+        facts: &'a Facts,
+        fact: fn(&NodeFacts) -> &Fact<T>,
+    ) -> Fact<Vec<(u64, &'a T)>> {
+        let known = |node: &'a NodeFacts| {
+            let fact = fact(node)
+                .as_ref()
+                .map_err(|why| self.skip_node(node.id, why));
+            Some((node.id, fact.ok()?))
+        };
+        Ok(facts.nodes.as_ref()?.iter().filter_map(known).collect())
     }
 
     pub(crate) fn add(
@@ -59,12 +88,12 @@ impl Checked {
     }
 }
 
-type Rule = fn(&Facts) -> Part<Checked>;
+type Rule = fn(&Facts, &mut Checked) -> Fact<()>;
 
-/// All checks. Among findings of the same weight, the first ones are shown first.
+/// All checks. Among findings of the same weight, the first ones are shown first. `tidy` demands a test in which each fails.
 const RULES: [(&str, Rule); 21] = [
-    ("voters", rules_of_nodes::voters),
-    ("nodes", rules_of_nodes::nodes),
+    ("voters", rules_of_quorum::voters),
+    ("nodes", rules_of_quorum::nodes),
     ("disks", rules_of_nodes::disks),
     ("key shares", rules::key_shares),
     ("key holders", rules::key_holders),
@@ -78,7 +107,7 @@ const RULES: [(&str, Rule); 21] = [
     ("certificates", rules_of_nodes::certificates),
     ("monitoring", rules_of_nodes::monitoring),
     ("clocks", rules_of_nodes::clocks),
-    ("places", rules_of_nodes::places),
+    ("places", rules_of_quorum::places),
     ("cluster settings", rules_of_settings::cluster_settings),
     ("configuration files", rules_of_settings::files),
     ("read leases", rules_of_nodes::read_leases),
@@ -94,6 +123,8 @@ pub struct Report {
     /// What could not be checked, and why.
     pub unchecked: Vec<(&'static str, String)>,
     pub passed: Vec<&'static str>,
+    /// Whether something serious was found, or may be among what was not checked.
+    pub has_failed: bool,
     /// The dates on which a failover and a restore last passed a game day.
     pub rehearsed: Vec<(&'static str, String)>,
 }
@@ -103,7 +134,12 @@ impl Report {
     pub fn of(facts: &Facts) -> Self {
         let mut report = Self::default();
         for (name, rule) in RULES {
-            let checked = rule(facts).unwrap_or_else(Checked::unchecked);
+            let mut checked = Checked::default();
+            if let Err(why) = rule(facts, &mut checked) {
+                checked.skip(why);
+            }
+            let is_serious = |found: &Finding| found.weight == Weight::Serious;
+            report.has_failed |= checked.is_in_doubt || checked.findings.iter().any(is_serious);
             if checked.findings.is_empty() && checked.unchecked.is_empty() {
                 report.passed.push(name);
             }

@@ -1,17 +1,18 @@
 //! Checks of the cluster as a whole.
 
-use crate::facts::{Facts, Part, seconds};
+use crate::facts::{Fact, Facts, Unknown};
 use crate::report::{Checked, Weight};
+use crate::rules_of_quorum::faults;
 use holdfast_sanitize::shell_word;
-use serde_json::Value as Json;
+use holdfast_wire::{AuditDevice, HolderCustody, UnrevokedLeases};
 
 const HOUR_S: i64 = 60 * 60;
+const ROOT_ONLY: &str = "this version of the server examines only the root namespace";
 
-pub(crate) fn key_shares(facts: &Facts) -> Part<Checked> {
-    let mut checked = Checked::default();
-    let number = |name: &str| facts.seal[name].as_u64().unwrap_or_default();
-    match (number("t"), number("n")) {
-        (0, _) => return Err("the cluster is not initialized".to_owned()),
+pub(crate) fn key_shares(facts: &Facts, checked: &mut Checked) -> Fact<()> {
+    let seal = facts.seal.as_ref()?;
+    match (seal.threshold, seal.shares) {
+        (0, _) => checked.skip("the cluster is not initialized"),
         (1, _) => checked.add(
             Weight::Serious,
             "One key share is enough",
@@ -26,7 +27,7 @@ pub(crate) fn key_shares(facts: &Facts) -> Part<Checked> {
         ),
         _ => {}
     }
-    if facts.seal["two_share_sets"] == true {
+    if seal.two_share_sets == Some(true) {
         checked.add(
             Weight::Advice,
             "Two sets of key shares are valid",
@@ -34,30 +35,29 @@ pub(crate) fn key_shares(facts: &Facts) -> Part<Checked> {
             "holdfast operator rekey --verify, with each new share",
         );
     }
-    Ok(checked)
+    Ok(())
 }
 
-pub(crate) fn key_holders(facts: &Facts) -> Part<Checked> {
-    let mut checked = Checked::default();
-    // Only advice, so that a scheduled check with an older policy keeps its exit code.
-    let list = facts.holders.as_ref().unwrap_or_else(|why| {
-        checked.add(
-            Weight::Advice,
-            format!("the key holders' proofs of custody cannot be read: {why}"),
-            "a lost share is otherwise noticed only in an outage",
-            "Grant read and sudo on sys/ceremonies/holders.",
-        );
-        &Json::Null
-    });
-    let [recent, wanted, days] =
-        ["recent", "wanted", "days"].map(|name| list[name].as_u64().unwrap_or_default());
+pub(crate) fn key_holders(facts: &Facts, checked: &mut Checked) -> Fact<()> {
+    let Ok((counts, roster)) = facts
+        .holders
+        .as_ref()
+        .map_err(|why| checked.skip_harmless(why))
+    else {
+        return Ok(());
+    };
+    let (Some(recent), wanted, days) = (counts.recent, counts.wanted, counts.days) else {
+        checked.skip_harmless("the node does not know the proofs of custody");
+        return Ok(());
+    };
     if recent < wanted {
-        let name = |holder: &Json| match holder["name"].as_str() {
-            Some(name) => name.to_owned(),
-            None => format!("share {}", holder["share"]),
+        let name = |holder: &HolderCustody| {
+            holder
+                .name
+                .clone()
+                .unwrap_or_else(|| format!("share {}", holder.share))
         };
-        let holders = list["holders"].as_array().into_iter().flatten();
-        let overdue = holders.filter(|holder| holder["recent"] != true);
+        let overdue = roster.holders.iter().filter(|holder| !holder.recent);
         let overdue = overdue.map(name).collect::<Vec<_>>().join(", ");
         checked.add(
             Weight::Advice,
@@ -66,12 +66,11 @@ pub(crate) fn key_holders(facts: &Facts) -> Part<Checked> {
             "Each of them opens /ui/key-holders, or runs: holdfast ceremony prove",
         );
     }
-    Ok(checked)
+    Ok(())
 }
 
-pub(crate) fn backups(facts: &Facts) -> Part<Checked> {
-    let mut checked = schedules(facts).unwrap_or_else(Checked::unchecked);
-    if facts.seal["outbound_paused"] == true {
+pub(crate) fn backups(facts: &Facts, checked: &mut Checked) -> Fact<()> {
+    if facts.seal.as_ref()?.outbound_paused == Some(true) {
         checked.add(
             Weight::Serious,
             "Outgoing work is paused after a restore",
@@ -79,23 +78,21 @@ pub(crate) fn backups(facts: &Facts) -> Part<Checked> {
             "holdfast operator resume, when the cluster that saved the snapshot is out of service",
         );
     }
-    Ok(checked)
+    schedules(facts, checked)
 }
 
-pub(crate) fn audit(facts: &Facts) -> Part<Checked> {
-    let devices = facts.audit.as_ref()?.as_object();
-    let devices = devices.ok_or("the answer has an unknown form")?;
-    let mut checked = Checked::default();
-    // Without devices, the answer has only the fields of every response.
-    let devices = devices
-        .values()
-        .filter(|device| device["accessor"].is_string());
-    let is_required = |device: &&Json| device["options"]["required"] != "false";
+pub(crate) fn audit(facts: &Facts, checked: &mut Checked) -> Fact<()> {
+    faults(facts, checked, "audit").unwrap_or_else(|why| checked.skip(why));
+    let devices = facts.audit.as_ref()?;
+    let is_required = |device: &AuditDevice| {
+        let has = |name, value| device.options.get(name).is_some_and(|own| own == value);
+        let discards = has("file_path", "discard") || has("path", "discard");
+        device
+            .required
+            .unwrap_or(!discards && !has("required", "false"))
+    };
     let fix = "holdfast audit enable file file_path=audit.log";
-    match (
-        devices.clone().count(),
-        devices.clone().any(|device| is_required(&device)),
-    ) {
+    match (devices.len(), devices.values().any(is_required)) {
         (0, _) => checked.add(
             Weight::Serious,
             "No audit device is enabled",
@@ -104,32 +101,47 @@ pub(crate) fn audit(facts: &Facts) -> Part<Checked> {
         ),
         (_, false) => checked.add(
             Weight::Serious,
-            "All audit devices are optional",
-            "requests leave no record while the devices fail",
+            "All audit devices are optional or discard their records",
+            "requests can succeed without leaving a record",
             fix,
         ),
         _ => {}
     }
-    Ok(checked)
+    for (id, own) in checked.of_nodes(facts, |node| &node.own)? {
+        let failing = checked.reported(
+            id,
+            "failing audit devices",
+            own.failing_audit_devices.as_ref(),
+        );
+        for (path, device) in devices {
+            if failing.is_some_and(|failing| failing.contains(&device.accessor)) {
+                let what = format!("The audit device {path} fails on node {id}");
+                checked.add(
+                    Weight::Serious,
+                    what,
+                    "its log lacks records",
+                    "see the log of this node",
+                );
+            }
+        }
+    }
+    Ok(())
 }
 
-pub(crate) fn root_tokens(facts: &Facts) -> Part<Checked> {
+pub(crate) fn root_tokens(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     let access = facts.access.as_ref()?;
-    let mut checked = Checked::default();
-    let tokens = access["tokens"].as_array().into_iter().flatten();
-    let is_root = |token: &&Json| {
-        let policies = token["policies"].as_array();
-        policies.is_some_and(|policies| policies.iter().any(|policy| policy == "root"))
-    };
-    let accessors = tokens
-        .filter(is_root)
-        .filter_map(|token| token["accessor"].as_str());
-    let accessors: Vec<&str> = accessors.collect();
-    let others: Vec<&str> = accessors
+    let roots = access
+        .tokens
         .iter()
-        .copied()
-        .filter(|accessor| *accessor != facts.own_accessor)
-        .collect();
+        .filter(|token| token.policies.iter().any(|policy| policy == "root"));
+    // A root token can always look itself up.
+    let is_own = |accessor: &&String| {
+        facts
+            .own_token
+            .as_ref()
+            .is_ok_and(|own| own.accessor == **accessor)
+    };
+    let (own, others): (Vec<_>, Vec<_>) = roots.map(|token| &token.accessor).partition(is_own);
     let why = "it may do everything, and it is nobody's in the audit log";
     if let Some(first) = others.first() {
         let what = match others.len() {
@@ -139,62 +151,111 @@ pub(crate) fn root_tokens(facts: &Facts) -> Part<Checked> {
         let fix = format!("holdfast token revoke --accessor {first}");
         checked.add(Weight::Serious, what, why, fix);
     }
-    if others.len() < accessors.len() {
+    if !own.is_empty() {
         let what = "The token of this command is a root token";
         let fix = "holdfast token revoke --self, when users with fewer rights can log in";
         checked.add(Weight::Serious, what, why, fix);
     }
-    if access["complete"] == false {
-        let text = "there are too many tokens to look at all of them";
-        checked.unchecked.push(text.to_owned());
+    match (access.tokens_complete, access.complete) {
+        (Some(true), _) | (None, true) => {}
+        (Some(false), _) => checked.skip("there are too many tokens to look at all of them"),
+        (None, false) => {
+            checked.skip("this version of the server does not say whether it examined all tokens")
+        }
     }
-    Ok(checked)
+    Ok(())
 }
 
-pub(crate) fn leases(facts: &Facts) -> Part<Checked> {
-    let leases = facts.leases.as_ref()?;
-    let mut checked = Checked::default();
-    if facts.migration["source"].is_string() {
-        checked.add(
+pub(crate) fn leases(facts: &Facts, checked: &mut Checked) -> Fact<()> {
+    match &facts.migration {
+        Ok(migration) if migration.state == "none" => {}
+        Ok(_) => checked.add(
             Weight::Serious,
             "A migration from Vault is unfinished",
             "expired credentials of the migrated mounts stay valid in other systems, and none are rotated",
             "holdfast migrate finish, when clients no longer use Vault",
-        );
+        ),
+        Err(why @ Unknown::Unsupported(_)) => checked.skip_harmless(why),
+        Err(why) => checked.skip(why),
     }
-    for (path, count) in leases["removed_mounts"].as_object().into_iter().flatten() {
-        let prefix = shell_word(path.trim_end_matches('/'));
-        checked.add(
-            Weight::Serious,
-            format!("{path} is disabled, but secrets of it remain in another system ({count})"),
-            "they may still work until the cluster can remove them",
-            format!(
-                "Repair the connection. If that system is gone: holdfast lease revoke --force --removed --prefix {prefix}"
-            ),
+    let leases = facts.leases.as_ref()?;
+    let mounts = leases.mounts.clone().unwrap_or_else(|| {
+        checked.skip(format!("{ROOT_ONLY}, and only its disabled mounts"));
+        let disabled = |(mount, retried): (&String, &u64)| UnrevokedLeases {
+            namespace: String::new(),
+            mount: mount.clone(),
+            disabled: true,
+            retried: *retried,
+            irrevocable: 0,
+        };
+        leases
+            .removed_mounts
+            .iter()
+            .flatten()
+            .map(disabled)
+            .collect()
+    });
+    for one in mounts {
+        let (path, count) = (
+            format!("{}{}", one.namespace, one.mount),
+            one.retried + one.irrevocable,
         );
+        let mut flags = format!("--prefix {}", shell_word(one.mount.trim_end_matches('/')));
+        if !one.namespace.is_empty() {
+            flags = format!(
+                "--namespace {} {flags}",
+                shell_word(one.namespace.trim_end_matches('/'))
+            );
+        }
+        let (weight, what, next) = if one.disabled {
+            let what =
+                format!("{path} is disabled, but secrets of it remain in another system ({count})");
+            (
+                Weight::Serious,
+                what,
+                format!("If that system is gone: holdfast lease revoke --force --removed {flags}"),
+            )
+        } else if one.irrevocable > 0 {
+            let list = shell_word(&format!("{}sys/leases", one.namespace)).to_string();
+            let what = format!("{path} has irrevocable leases ({})", one.irrevocable);
+            (
+                Weight::Serious,
+                what,
+                format!("Then revoke them again. List them: holdfast read {list} type=irrevocable"),
+            )
+        } else {
+            let what = format!("{path} has leases whose revocation has failed ({count})");
+            (
+                Weight::Advice,
+                what,
+                "The cluster tries again within an hour.".to_owned(),
+            )
+        };
+        let why = "they may still work until the cluster can remove them";
+        checked.add(weight, what, why, format!("Repair the connection. {next}"));
     }
-    Ok(checked)
+    Ok(())
 }
 
-pub(crate) fn jobs(facts: &Facts) -> Part<Checked> {
-    let parked = facts.jobs.as_ref()?;
-    let mut checked = Checked::default();
-    for job in parked {
-        let [name, mount, error] =
-            ["job", "mount", "error"].map(|field| job[field].as_str().unwrap_or_default());
+pub(crate) fn jobs(facts: &Facts, checked: &mut Checked) -> Fact<()> {
+    let jobs = facts.jobs.as_ref()?;
+    if jobs.includes_child_namespaces != Some(true) {
+        checked.skip(ROOT_ONLY);
+    }
+    for job in &jobs.parked {
+        let (name, mount, error) = (&job.job, &job.mount, &job.error);
         checked.add(
             Weight::Serious,
             format!("The job {name} of {mount} is parked ({error})"),
             "its rotations or cleanups do not happen",
-            "Remove the cause; the job is retried within 30 minutes. Details: holdfast read sys/jobs",
+            "Remove the cause; the job is retried within 30 minutes. Details: holdfast read sys/jobs include_child_namespaces=true",
         );
     }
-    Ok(checked)
+    Ok(())
 }
 
-fn schedules(facts: &Facts) -> Part<Checked> {
+fn schedules(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     let schedules = facts.schedules.as_ref()?;
-    let mut checked = Checked::default();
     let remote = "holdfast operator snapshot schedule set hourly --every 1h --to s3://BUCKET/FOLDER --access-key ID";
     if schedules.is_empty() {
         checked.add(
@@ -203,17 +264,16 @@ fn schedules(facts: &Facts) -> Part<Checked> {
             "a lost cluster or a wrong deletion cannot be undone",
             remote,
         );
-        return Ok(checked);
+        return Ok(());
     }
-    for schedule in schedules {
-        let (name, status) = (
-            schedule["name"].as_str().unwrap_or_default(),
-            &schedule["status"],
-        );
-        let interval_s = schedule["interval"].as_i64().unwrap_or_default();
-        let age_s = seconds(&status["last_snapshot_time"]).map(|time| facts.now_s - time);
-        let warning = status["last_retention_warning"].as_str();
-        if let Some(warning) = warning.filter(|warning| !warning.is_empty()) {
+    for (name, config, status) in schedules {
+        let age_s = status
+            .last_snapshot_time
+            .as_ref()
+            .map(|time| facts.age_s(time))
+            .transpose()?;
+        let warning = &status.last_retention_warning;
+        if !warning.is_empty() {
             checked.add(
                 Weight::Advice,
                 format!("Schedule {name} cannot delete its older snapshots ({warning})"),
@@ -221,13 +281,15 @@ fn schedules(facts: &Facts) -> Part<Checked> {
                 "raise --keep of the schedule to cover the bucket's retention period",
             );
         }
-        let error = status["last_snapshot_error"].as_str().unwrap_or_default();
+        let error = &status.last_snapshot_error;
         let what = match age_s {
             _ if !error.is_empty() => {
                 format!("The last snapshot of schedule {name} failed ({error})")
             }
             None => format!("Schedule {name} has saved no snapshot yet"),
-            Some(age_s) if age_s > 2 * interval_s + HOUR_S => {
+            Some(age_s)
+                if age_s > HOUR_S.saturating_add_unsigned(config.interval.saturating_mul(2)) =>
+            {
                 let hours = age_s / HOUR_S;
                 format!("The last verified snapshot of schedule {name} is {hours} hours old")
             }
@@ -241,7 +303,7 @@ fn schedules(facts: &Facts) -> Part<Checked> {
     }
     if schedules
         .iter()
-        .all(|schedule| schedule["storage_type"] == "local")
+        .all(|(_, config, _)| config.storage_type == "local")
     {
         checked.add(
             Weight::Advice,
@@ -250,41 +312,5 @@ fn schedules(facts: &Facts) -> Part<Checked> {
             remote,
         );
     }
-    Ok(checked)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::json;
-
-    #[test]
-    fn leases_of_disabled_engines_are_findings() {
-        let found = |removed: Json| {
-            let facts = Facts {
-                now_s: 0,
-                seal: Json::Null,
-                members: Ok(Vec::new()),
-                nodes: Vec::new(),
-                audit: Ok(Json::Null),
-                own_accessor: String::new(),
-                access: Ok(Json::Null),
-                schedules: Ok(Vec::new()),
-                jobs: Ok(Vec::new()),
-                holders: Ok(Json::Null),
-                migration: Json::Null,
-                game_days: Ok(Json::Null),
-                leases: Ok(json!({ "lease_count": 0, "removed_mounts": removed })),
-            };
-            leases(&facts).unwrap().findings
-        };
-        assert!(found(json!({})).is_empty());
-        let findings = found(json!({ "database/": 2 }));
-        let [finding] = &findings[..] else {
-            panic!("{findings:?}");
-        };
-        assert!(finding.what.starts_with("database/ is disabled"));
-        let next = "holdfast lease revoke --force --removed --prefix database";
-        assert!(finding.fix.ends_with(next), "{}", finding.fix);
-    }
+    Ok(())
 }

@@ -1,167 +1,94 @@
 //! Checks of the nodes.
 
-use crate::facts::{Facts, Part, seconds};
-use crate::majority;
+use crate::facts::{Fact, Facts};
+use crate::health::{CLOCK_SERIOUS_MS, answers};
 use crate::report::{Checked, Weight};
-use serde_json::Value as Json;
+use crate::rules_of_quorum::faults;
+use holdfast_wire::{AutoSeal, AutoSealState, DiskLevel};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A node that was not heard of for this long is unreachable.
-const SILENT_MS: u64 = 10_000;
-/// Maximum lag of a node in log entries before `operator check` reports it.
-const LAG_MAX: u64 = 10_000;
 /// The first data format with read leases. This crate works without the server, so it cannot use `FormatGate`.
-const READ_LEASES_FORMAT: u64 = 8;
+const READ_LEASES_FORMAT: u32 = 8;
 const DAY_S: i64 = 24 * 60 * 60;
 /// Days before the expiry of the cluster CA from which it is reported, and from which that is serious.
 const CA_ADVICE_DAYS: i64 = 365;
 const CA_SERIOUS_DAYS: i64 = 30;
-/// Offsets of clocks, in milliseconds. A node that is off by more than the second one cannot lead.
+/// Clock skew in milliseconds from which it is reported.
 const CLOCK_ADVICE_MS: u64 = 1_000;
-const CLOCK_SERIOUS_MS: u64 = 5_000;
+/// The cluster's time may be this many milliseconds ahead of all clocks.
+const CLUSTER_TIME_AHEAD_MS: u64 = 60_000;
+const SILENT: &str = "it does not answer the others";
 
-fn id(member: &Json) -> u64 {
-    member["node_id"].as_u64().unwrap_or_default()
-}
-
-fn text<'a>(value: &'a Json, name: &str) -> &'a str {
-    value[name].as_str().unwrap_or_default()
-}
-
-pub(crate) fn elements(array: &Json) -> &[Json] {
-    array.as_array().map_or(&[], Vec::as_slice)
-}
-
-pub(crate) fn nodes(facts: &Facts) -> Part<Checked> {
-    let members = facts.members.as_ref()?;
-    let mut checked = Checked::default();
-    let indexes = members
-        .iter()
-        .filter_map(|member| member["last_index"].as_u64());
-    let newest = indexes.max().unwrap_or_default();
-    // Without a majority nothing can be replaced. The check of the voters says what to do.
-    let has_majority = majority::lost(members).is_none();
-    for member in members {
-        let id = id(member);
-        let silent = member["last_contact_ms"]
-            .as_u64()
-            .is_none_or(|ms| ms > SILENT_MS);
-        let behind = newest - member["last_index"].as_u64().unwrap_or_default();
-        let replace = format!("holdfast operator members replace {id}");
-        let (what, why, fix) = if silent && !has_majority {
-            let why = "the others are no majority without it";
-            ("does not answer the others", why, "start it".to_owned())
-        } else if silent {
-            let why = "the cluster tolerates one failure less";
-            (
-                "does not answer the others",
-                why,
-                format!("start it, or {replace}"),
-            )
-        } else if member["quarantined"] == true {
-            let why = "it has lost data, and does not vote any more";
-            ("is in quarantine", why, replace)
-        } else if member["sealed"] == true {
-            let why = "it answers no requests";
-            ("is sealed", why, "holdfast operator unseal".to_owned())
-        } else if behind > LAG_MAX {
-            let why = "it cannot replace the leader";
-            let fix = "holdfast operator members, until it has caught up; check its disk and network if it does not";
-            ("is behind", why, fix.to_owned())
-        } else {
-            continue;
-        };
-        checked.add(Weight::Serious, format!("Node {id} {what}"), why, fix);
-    }
-    for node in &facts.nodes {
-        if let Some(health) = checked.known(node, &node.health) {
-            let trouble = text(health, "trouble").split("; ");
-            // Other checks report these.
-            let is_new =
-                |part: &&str| !part.is_empty() && !part.contains("disk") && !part.contains("clock");
-            for part in trouble.filter(is_new) {
-                let what = format!("Node {} reports: {part}", node.id);
-                let why = "it may fail or slow down the cluster";
-                checked.add(Weight::Serious, what, why, "see the log of this node");
-            }
-        }
-    }
-    Ok(checked)
-}
-
-pub(crate) fn disks(facts: &Facts) -> Part<Checked> {
-    let members = facts.members.as_ref()?;
-    let mut checked = Checked::default();
-    for member in members {
-        let id = id(member);
-        let free = member["disk_free_bytes"].as_u64().map(|bytes| bytes >> 20);
-        let Some(free) = free else {
-            let text = format!("node {id} has not reported its disk");
-            checked.unchecked.push(text);
-            continue;
-        };
-        if text(member, "disk_room") != "enough" {
-            checked.add(
+pub(crate) fn disks(facts: &Facts, checked: &mut Checked) -> Fact<()> {
+    for member in facts.members.as_ref()? {
+        let id = member.node_id;
+        match member
+            .disk_room
+            .zip(member.disk_free_bytes)
+            .zip(member.disk_stalled)
+        {
+            _ if !answers(member) => checked.skip_node(id, SILENT),
+            None => checked.skip_node(id, "it does not report the state of its disk"),
+            Some(((DiskLevel::Low, free), _)) => checked.add(
                 Weight::Serious,
-                format!("The disk of node {id} has {free} MiB left"),
+                format!("The disk of node {id} has {} MiB left", free >> 20),
                 "full disks refuse new secrets, then the node stops",
                 "enlarge the disk, or delete old audit files, snapshots and secrets",
+            ),
+            Some(_) => {}
+        }
+    }
+    faults(facts, checked, "disks")
+}
+
+pub(crate) fn automatic_seals(facts: &Facts, checked: &mut Checked) -> Fact<()> {
+    let nodes = checked.of_nodes(facts, |node| &node.seals)?;
+    let all = || nodes.iter().flat_map(|(_, node)| &node.seals);
+    let is_configured = |seal: &AutoSeal| seal.state != AutoSealState::NotConfigured;
+    let (why, fix) = (
+        "after a restart the node waits for key holders",
+        "holdfast operator auto-unseal list",
+    );
+    for (id, node) in &nodes {
+        for seal in &node.seals {
+            let state = match seal.state {
+                AutoSealState::Works => continue,
+                // Each node may have a seal of its own, as with TPMs.
+                AutoSealState::NotConfigured if node.seals.iter().any(is_configured) => continue,
+                AutoSealState::NotConfigured => "not configured on this node",
+                AutoSealState::NotAdded => "not added to the cluster",
+                AutoSealState::Fails => "fails",
+            };
+            let error = seal
+                .error
+                .as_ref()
+                .map(|error| format!(" ({error})"))
+                .unwrap_or_default();
+            checked.add(
+                Weight::Serious,
+                format!("Automatic seal {} on node {id}: {state}{error}", seal.name),
+                why,
+                fix,
             );
         }
     }
-    Ok(checked)
-}
-
-pub(crate) fn voters(facts: &Facts) -> Part<Checked> {
-    let members = facts.members.as_ref()?;
-    let mut checked = Checked::default();
-    if let Some(lost) = majority::lost(members) {
-        let why = "nothing can be written";
-        checked.add(Weight::Serious, lost.what, why, lost.fix);
-        return Ok(checked);
-    }
-    let voters = members.iter().filter(|member| member["voter"] == true);
-    match voters.count() {
-        count @ (1 | 2) => checked.add(
-            Weight::Serious,
-            format!("Only {count} of the nodes can vote"),
-            "the loss of one stops the cluster",
-            "holdfast cluster invite, until there are three",
-        ),
-        count if count % 2 == 0 => checked.add(
-            Weight::Advice,
-            format!("{count} nodes vote"),
-            "they tolerate no more failures than one node less",
-            "holdfast cluster invite for one more, or holdfast operator members demote NODE",
-        ),
-        _ => {}
-    }
-    Ok(checked)
-}
-
-pub(crate) fn automatic_seals(facts: &Facts) -> Part<Checked> {
-    let mut checked = Checked::default();
-    let mut kinds = BTreeSet::new();
-    for node in &facts.nodes {
-        let Some(seals) = checked.known(node, &node.seals) else {
-            continue;
-        };
-        for seal in seals {
-            kinds.insert(text(seal, "type"));
-            let (name, state) = (text(seal, "name"), text(seal, "state"));
-            if state != "works" {
-                let error = seal["error"].as_str().map(|error| format!(" ({error})"));
-                let error = error.unwrap_or_default();
-                checked.add(
-                    Weight::Serious,
-                    format!("Automatic seal {name} on node {}: {state}{error}", node.id),
-                    "after a restart the node waits for key holders",
-                    "holdfast operator auto-unseal list",
-                );
-            }
+    for name in all().map(|seal| &seal.name).collect::<BTreeSet<_>>() {
+        if nodes.len() == facts.members.as_ref()?.len()
+            && !all().any(|seal| seal.name == *name && is_configured(seal))
+        {
+            let (what, why) = (
+                format!("No node has the automatic seal {name}"),
+                "its key still opens the cluster's data",
+            );
+            checked.add(
+                Weight::Advice,
+                what,
+                why,
+                format!("holdfast operator auto-unseal remove {name}"),
+            );
         }
     }
-    if kinds.iter().eq(["key-file"].iter()) {
+    if all().next().is_some() && all().all(|seal| seal.kind == "key-file") {
         checked.add(
             Weight::Advice,
             "The only automatic seal is a key file",
@@ -169,17 +96,15 @@ pub(crate) fn automatic_seals(facts: &Facts) -> Part<Checked> {
             "holdfast operator auto-unseal add NAME, for a KMS, an HSM, a TPM or another cluster",
         );
     }
-    facts.members.as_ref()?;
-    Ok(checked)
+    Ok(())
 }
 
-pub(crate) fn encryption(facts: &Facts) -> Part<Checked> {
+pub(crate) fn encryption(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     let members = facts.members.as_ref()?;
-    let mut checked = Checked::default();
     let plain = members
         .iter()
-        .filter(|member| text(member, "api_address").starts_with("http://"));
-    let plain: Vec<String> = plain.map(|member| id(member).to_string()).collect();
+        .filter(|member| member.api_address.starts_with("http://"));
+    let plain: Vec<String> = plain.map(|member| member.node_id.to_string()).collect();
     if !plain.is_empty() {
         checked.add(
             Weight::Serious,
@@ -188,51 +113,45 @@ pub(crate) fn encryption(facts: &Facts) -> Part<Checked> {
             "set `tls` in [api] of holdfast.toml; holdfast cluster certs makes certificates",
         );
     }
-    Ok(checked)
+    Ok(())
 }
 
-pub(crate) fn certificates(facts: &Facts) -> Part<Checked> {
-    let mut checked = Checked::default();
-    for node in &facts.nodes {
-        let Some(own) = checked.known(node, &node.own) else {
-            continue;
-        };
-        for (name, whom, why) in [
-            (
-                "peer_certificate_expires",
-                "other nodes",
-                "the others will refuse the node",
-            ),
-            (
-                "api_certificate_expires",
-                "clients",
-                "clients will refuse the node",
-            ),
+pub(crate) fn certificates(facts: &Facts, checked: &mut Checked) -> Fact<()> {
+    let mut ca_days = Vec::new();
+    for (id, own) in checked.of_nodes(facts, |node| &node.own)? {
+        if let Some(expires) = checked.reported(
+            id,
+            "when the CA expires",
+            own.ca_certificate_expires.as_ref(),
+        ) {
+            ca_days.push(-facts.age_s(expires)? / DAY_S);
+        }
+        let peer = checked.reported(
+            id,
+            "when its certificate expires",
+            own.peer_certificate_expires.as_ref(),
+        );
+        // With plain HTTP there is none.
+        let api = own.api_certificate_expires.as_ref();
+        for (expires, whom, why) in [
+            (peer, "other nodes", "the others will refuse the node"),
+            (api, "clients", "clients will refuse the node"),
         ] {
-            let Some(expires) = seconds(&own[name]) else {
-                continue;
-            };
-            let days = (expires - facts.now_s) / DAY_S;
+            let Some(expires) = expires else { continue };
+            let days = -facts.age_s(expires)? / DAY_S;
             let weight = if days < 7 {
                 Weight::Serious
             } else {
                 Weight::Advice
             };
             if days < 21 {
-                let what = format!(
-                    "The certificate of node {} for {whom} ends in {days} days",
-                    node.id
-                );
+                let what = format!("The certificate of node {id} for {whom} ends in {days} days");
                 let fix = "write new certificate files; the node uses them without a restart";
                 checked.add(weight, what, why, fix);
             }
         }
     }
-    let known = facts.nodes.iter().filter_map(|node| node.own.as_ref().ok());
-    let expires = known
-        .filter_map(|own| seconds(&own["ca_certificate_expires"]))
-        .min();
-    if let Some(days @ ..=CA_ADVICE_DAYS) = expires.map(|at| (at - facts.now_s) / DAY_S) {
+    if let Some(days @ ..=CA_ADVICE_DAYS) = ca_days.into_iter().min() {
         checked.add(
             if days < CA_SERIOUS_DAYS {
                 Weight::Serious
@@ -244,22 +163,18 @@ pub(crate) fn certificates(facts: &Facts) -> Part<Checked> {
             "move to a new CA, as docs/operations/tls.md describes",
         );
     }
-    facts.members.as_ref()?;
-    Ok(checked)
+    Ok(())
 }
 
 /// Metrics that were read within this time are scraped.
 const SCRAPED_S: i64 = 10 * 60;
 
-pub(crate) fn monitoring(facts: &Facts) -> Part<Checked> {
-    let mut checked = Checked::default();
+pub(crate) fn monitoring(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     let mut silent = Vec::new();
-    for node in &facts.nodes {
-        if let Some(own) = checked.known(node, &node.own) {
-            let read = seconds(&own["metrics_read_time"]);
-            if read.is_none_or(|read| facts.now_s - read > SCRAPED_S) {
-                silent.push(node.id.to_string());
-            }
+    for (id, own) in checked.of_nodes(facts, |node| &node.own)? {
+        let age_s = own.metrics_read_time.as_ref().map(|read| facts.age_s(read));
+        if age_s.transpose()?.is_none_or(|age_s| age_s > SCRAPED_S) {
+            silent.push(id.to_string());
         }
     }
     if !silent.is_empty() {
@@ -270,15 +185,17 @@ pub(crate) fn monitoring(facts: &Facts) -> Part<Checked> {
             "let Prometheus scrape all nodes: cluster-config/monitoring/ has its configuration, alerts and dashboards",
         );
     }
-    facts.members.as_ref()?;
-    Ok(checked)
+    Ok(())
 }
 
-pub(crate) fn clocks(facts: &Facts) -> Part<Checked> {
+pub(crate) fn clocks(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     let members = facts.members.as_ref()?;
-    let mut checked = Checked::default();
     for member in members {
-        let skew_ms = member["clock_skew_ms"].as_i64().unwrap_or_default();
+        let (id, skew_ms) = (member.node_id, member.clock_skew_ms);
+        if !answers(member) {
+            checked.skip_node(id, SILENT);
+            continue;
+        }
         let off_ms = skew_ms.unsigned_abs();
         if off_ms < CLOCK_ADVICE_MS {
             continue;
@@ -290,54 +207,38 @@ pub(crate) fn clocks(facts: &Facts) -> Part<Checked> {
         };
         checked.add(
             weight,
-            format!("The clock of node {} is {skew_ms} ms off", id(member)),
+            format!("The clock of node {id} is {skew_ms} ms off"),
             "tokens and leases may end at the wrong time, and the node cannot lead",
             "chronyc makestep, on this node",
         );
     }
-    Ok(checked)
+    let nodes = checked.of_nodes(facts, |node| &node.own)?.into_iter();
+    let ahead = nodes.filter_map(|(id, own)| {
+        checked.reported(id, "the cluster's time", own.cluster_time_ahead_ms)
+    });
+    if let Some(ahead_ms @ CLUSTER_TIME_AHEAD_MS..) = ahead.min() {
+        checked.add(
+            Weight::Serious,
+            format!(
+                "The cluster's time is {} s ahead of the nodes' clocks",
+                ahead_ms / 1000
+            ),
+            "nothing expires until the clocks reach it, and new certificates are not yet valid",
+            "if the clocks are right, wait, or restore an earlier snapshot into a new cluster",
+        );
+    }
+    faults(facts, checked, "clocks")
 }
 
-pub(crate) fn places(facts: &Facts) -> Part<Checked> {
+pub(crate) fn read_leases(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     let members = facts.members.as_ref()?;
-    let mut checked = Checked::default();
-    let voters = members.iter().filter(|member| member["voter"] == true);
-    let place = |member| (text(member, "region"), text(member, "redundancy_zone"));
-    let places: Vec<(&str, &str)> = voters.map(place).collect();
-    let Some((region, zone)) = places
-        .first()
-        .filter(|first| places.len() > 1 && places.iter().all(|place| place == *first))
-    else {
-        return Ok(checked);
-    };
-    let what = match (*region, *zone) {
-        ("", "") => "The nodes do not say where they are".to_owned(),
-        (region, "") => format!("All nodes are in region {region}, without zones"),
-        ("", zone) => format!("All nodes are in zone {zone}"),
-        (region, zone) => format!("All nodes are in region {region}, zone {zone}"),
-    };
-    let fix = if region.is_empty() {
-        "add --region NAME to SERVER_FLAGS in /etc/holdfast/holdfast.env on each node, then systemctl restart holdfast"
-    } else {
-        "holdfast cluster invite, for a machine elsewhere: add --region NAME to the printed command"
-    };
-    let why = "one failure of power or network may stop all of them";
-    checked.add(Weight::Advice, what, why, fix);
-    Ok(checked)
-}
-
-pub(crate) fn read_leases(facts: &Facts) -> Part<Checked> {
-    let members = facts.members.as_ref()?;
-    let mut checked = Checked::default();
     let mut unmatched = BTreeSet::new();
-    // The facts have a node for each member, in the same order.
-    for (member, node) in members.iter().zip(&facts.nodes) {
-        let own = checked.known(node, &node.own);
-        let Some(own) = own.filter(|own| own["read_leases"] == true) else {
+    for (id, own) in checked.of_nodes(facts, |node| &node.own)? {
+        if checked.reported(id, "whether it uses read leases", own.read_leases) != Some(true) {
             continue;
-        };
+        }
         let why = "its linearizable reads wait for the leader";
-        let format = own["data_format"].as_u64().unwrap_or_default();
+        let format = own.data_format;
         if format < READ_LEASES_FORMAT {
             let what = format!(
                 "Read leases need data format {READ_LEASES_FORMAT}, and the cluster has {format}"
@@ -346,17 +247,23 @@ pub(crate) fn read_leases(facts: &Facts) -> Part<Checked> {
             checked.add(Weight::Advice, what, "no lease is granted", fix);
             break;
         }
-        let ids = elements(&own["read_lease_holders"]);
-        let regions = elements(&own["read_lease_regions"]);
-        for (list, field) in [(ids, "node_id"), (regions, "region")] {
-            let is_unmatched = |entry: &&Json| members.iter().all(|one| one[field] != **entry);
-            unmatched.extend(list.iter().filter(is_unmatched).map(Json::to_string));
-        }
-        let is_chosen = ids.contains(&member["node_id"])
-            || regions.contains(&member["region"])
+        let ids = own.read_lease_holders.as_deref().unwrap_or_default();
+        let regions = own.read_lease_regions.as_deref().unwrap_or_default();
+        let unknown_ids = ids
+            .iter()
+            .filter(|id| members.iter().all(|one| one.node_id != **id));
+        unmatched.extend(unknown_ids.map(u64::to_string));
+        let unknown_regions = regions
+            .iter()
+            .filter(|name| members.iter().all(|one| one.region != **name));
+        unmatched.extend(unknown_regions.map(|name| format!("{name:?}")));
+        let is_chosen = ids.contains(&id)
+            || members
+                .iter()
+                .any(|one| one.node_id == id && regions.contains(&one.region))
             || (ids.is_empty() && regions.is_empty());
-        if is_chosen && own["read_lease"] != true {
-            let what = format!("Node {} holds no read lease", node.id);
+        if is_chosen && !own.read_lease {
+            let what = format!("Node {id} holds no read lease");
             let fix = "holdfast cluster settings --read-leases true, if the leader has them off; otherwise check this node's disk, its load and its network to the leader";
             checked.add(Weight::Advice, what, why, fix);
         }
@@ -367,17 +274,16 @@ pub(crate) fn read_leases(facts: &Facts) -> Part<Checked> {
             "holdfast cluster settings --read-lease-holders ID,… or --read-lease-regions NAME,…";
         checked.add(Weight::Advice, what, "a node may lack its lease", fix);
     }
-    Ok(checked)
+    Ok(())
 }
 
-pub(crate) fn versions(facts: &Facts) -> Part<Checked> {
-    let mut checked = Checked::default();
+pub(crate) fn versions(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     let mut versions: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for node in &facts.nodes {
-        if let Some(health) = checked.known(node, &node.health) {
-            let nodes = versions.entry(text(health, "version")).or_default();
-            nodes.push(node.id.to_string());
-        }
+    for (id, health) in checked.of_nodes(facts, |node| &node.health)? {
+        versions
+            .entry(&health.version)
+            .or_default()
+            .push(id.to_string());
     }
     if versions.len() > 1 {
         let shown = versions.iter().map(|(version, nodes)| {
@@ -392,6 +298,5 @@ pub(crate) fn versions(facts: &Facts) -> Part<Checked> {
             "install the newest version on all nodes, one after the other",
         );
     }
-    facts.members.as_ref()?;
-    Ok(checked)
+    Ok(())
 }

@@ -1,9 +1,7 @@
 //! Checks of the settings that the nodes apply, and of their configuration files.
 
-use crate::facts::{Facts, Part};
+use crate::facts::{Fact, Facts};
 use crate::report::{Checked, Weight};
-use crate::rules_of_nodes::elements;
-use serde_json::Value as Json;
 use std::collections::BTreeMap;
 
 const HOLDERS: &str = "each node follows its own list, and so do the nodes that join through it";
@@ -40,18 +38,8 @@ const SHARED_KEYS: [(&str, &str, &str); 12] = [
     ("api", "proxy_protocol_behavior", PROXIES),
 ];
 
-/// What each node that has answered says about itself.
-fn answers<'a>(facts: &'a Facts, checked: &mut Checked) -> Part<Vec<(u64, &'a Json)>> {
-    facts.members.as_ref()?;
-    let nodes = facts.nodes.iter();
-    Ok(nodes
-        .filter_map(|node| Some((node.id, checked.known(node, &node.own)?)))
-        .collect())
-}
-
-pub(crate) fn cluster_settings(facts: &Facts) -> Part<Checked> {
-    let mut checked = Checked::default();
-    let known = answers(facts, &mut checked)?;
+pub(crate) fn cluster_settings(facts: &Facts, checked: &mut Checked) -> Fact<()> {
+    let known = checked.of_nodes(facts, |node| &node.settings)?;
     for (section, key, why) in SHARED_KEYS {
         let mut values: BTreeMap<String, Vec<String>> = BTreeMap::new();
         // Earlier releases do not report it. The check of the versions names them.
@@ -85,37 +73,42 @@ pub(crate) fn cluster_settings(facts: &Facts) -> Part<Checked> {
         let what = format!("The nodes differ in {section}.{key}: {shown}");
         checked.add(weight, what, why, fix);
     }
-    for (id, own) in known {
-        let names = &own["missing_tls_names"];
-        if !elements(names).is_empty() {
+    for (id, own) in checked.of_nodes(facts, |node| &node.own)? {
+        let names = checked.reported(id, "all of its settings", own.missing_tls_names.as_ref());
+        if let Some(names) = names.filter(|names| !names.is_empty()) {
             checked.add(
                 Weight::Serious,
-                format!("The certificate of node {id} lacks the names {names}"),
+                format!("The certificate of node {id} lacks the names {names:?}"),
                 "clients of these names refuse the node",
                 "see the log of this node; without peer.certificate_lifetime, create its certificate yourself",
             );
         }
     }
-    Ok(checked)
+    Ok(())
 }
 
-pub(crate) fn files(facts: &Facts) -> Part<Checked> {
-    let mut checked = Checked::default();
-    for (id, own) in answers(facts, &mut checked)? {
-        let (sections, why) = (&own["pending_restart"], "the changes are not in effect");
-        if let Some(error) = own["configuration_error"].as_str() {
+pub(crate) fn files(facts: &Facts, checked: &mut Checked) -> Fact<()> {
+    for (id, own) in checked.of_nodes(facts, |node| &node.own)? {
+        let pending = own.pending_restart.as_ref().zip(own.pending_reload);
+        let Some((sections, needs_reload)) = checked.reported(id, "the state of its file", pending)
+        else {
+            continue;
+        };
+        let why = "the changes are not in effect";
+        if let Some(error) = &own.configuration_error {
             let what = format!("The configuration of node {id} is invalid: {error}");
             let fix = "sudo -u holdfast holdfast server --check, on this node";
             checked.add(Weight::Serious, what, "the node will not start again", fix);
-        } else if !elements(sections).is_empty() {
-            let what = format!("Node {id} needs a restart for changes in the sections {sections}");
+        } else if !sections.is_empty() {
+            let what =
+                format!("Node {id} needs a restart for changes in the sections {sections:?}");
             let fix = "systemctl restart holdfast on this node, then unseal it";
             checked.add(Weight::Advice, what, why, fix);
-        } else if own["pending_reload"] == true {
+        } else if needs_reload {
             let what = format!("Node {id} needs a reload for changes in its configuration");
             let fix = "systemctl reload holdfast, on this node";
             checked.add(Weight::Advice, what, why, fix);
         }
     }
-    Ok(checked)
+    Ok(())
 }

@@ -102,16 +102,16 @@ pub(crate) async fn invite(
     if !names.tls_names.is_empty() {
         body["tls_names"] = names.tls_names.into();
     }
-    let members = session.get("sys/ha-status").await?;
-    let members = members["nodes"].as_array().cloned().unwrap_or_default();
+    let status = session.get("sys/ha-status").await?;
+    let members = status["nodes"].as_array().cloned().unwrap_or_default();
     // The leader is unsealed if any node is.
     let leader = members.iter().find(|member| member["active_node"] == true);
     let address = leader.and_then(|leader| leader["api_address"].as_str());
     let address = address.ok_or_else(|| {
-        Failure::local(match majority::lost(&members) {
-            Some(lost) => format!("{}. {}", lost.what, lost.fix),
-            None => "the cluster has no leader: try again".to_owned(),
-        })
+        Failure::local(
+            majority::explain(&status)
+                .unwrap_or_else(|| "the cluster has no leader: try again".to_owned()),
+        )
     })?;
     let voters = members.iter().filter(|member| member["voter"] == true);
     let adds_voter = body["standby"] != true && body["replaces"].is_null();

@@ -1,16 +1,14 @@
 //! The findings of `holdfast operator check`, each with the page that fixes it.
 
-use super::state::{elements, require_root_namespace, seal_status};
+use super::state::require_root_namespace;
 use crate::api::{Ask, Client, Failure};
-use crate::browser::{Browser, now_s};
+use crate::browser::Browser;
 use crate::kit::{Command, Facts as Shown, List, Page, Row};
 use crate::reply::Reply;
-use crate::text::plain;
-use holdfast_readiness::{Facts, Finding, Node, Part, Report, Weight};
+use holdfast_readiness::{FactSource, Facts, Finding, Report, Weight, parse};
+use holdfast_wire::HaStatus;
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
-
-const SCHEDULES: &str = "sys/storage/raft/snapshot-auto";
 
 pub(super) async fn answer(
     browser: &Browser<'_>,
@@ -21,7 +19,15 @@ pub(super) async fn answer(
     if !rest.is_empty() {
         return Err(Failure::no_page());
     }
-    let report = Report::of(&Box::pin(collect(client)).await?);
+    let status = client.read("sys/ha-status").await.unwrap_or_default();
+    let address = parse::<HaStatus>("", &status).ok().and_then(|status| {
+        let own = status
+            .nodes
+            .into_iter()
+            .find(|one| one.node_id == status.answered_by.node_id);
+        own.map(|own| own.api_address)
+    });
+    let report = Report::of(&Box::pin(Facts::collect(&OwnNode { client, address })).await);
     let empty = "The checks that could run found nothing.";
     let findings = report
         .findings
@@ -70,75 +76,29 @@ fn row(check: &str, found: &Finding) -> Row {
         .tag(tone, weight)
 }
 
-fn reason(path: &str, failure: &Failure) -> String {
-    format!("{path}: {}", failure.text())
+/// A page reaches only the API of its own node.
+struct OwnNode<'a> {
+    client: Client<'a>,
+    address: Option<String>,
 }
 
-async fn read(client: Client<'_>, path: &str) -> Part<Json> {
-    let found = client.read(path).await;
-    found.map_err(|failure| reason(path, &failure))
-}
-
-fn list(found: Part<Json>, name: &str) -> Part<Vec<Json>> {
-    found.map(|found| elements(&found[name]).to_vec())
-}
-
-async fn collect(client: Client<'_>) -> Result<Facts, Failure> {
-    let seal = seal_status(client).await?;
-    let status = read(client, "sys/ha-status").await;
-    let own = status.clone().unwrap_or_default()["answered_by"].clone();
-    let members = list(status, "nodes");
-    let mut nodes = Vec::new();
-    for member in members.as_deref().unwrap_or_default() {
-        let id = member["node_id"].as_u64().unwrap_or_default();
-        // A page reaches only the API of its own node.
-        if own["node_id"] != id {
-            let why = format!("open this page at {}", plain(&member["api_address"]));
-            nodes.push(Node::silent(id, &why));
-            continue;
+impl FactSource for OwnNode<'_> {
+    async fn get(
+        &self,
+        address: Option<&str>,
+        path: &str,
+        query: &[(&str, &str)],
+    ) -> Result<Option<Json>, String> {
+        if let Some(other) = address.filter(|_| address != self.address.as_deref()) {
+            return Err(format!("open this page at {other}"));
         }
-        let health = Ask::new("GET", "sys/health")
-            .query("standbyok", "true")
-            .query("haunhealthycode", "200");
-        let health = client.send(health).await;
-        let seals = read(client, "sys/auto-unseal").await;
-        nodes.push(Node {
-            id,
-            own: Ok(own.clone()),
-            health: health.map_err(|failure| reason("sys/health", &failure)),
-            seals: list(seals, "seals"),
-        });
+        let mut ask = Ask::new("GET", path);
+        for (name, value) in query {
+            ask = ask.query(name, value);
+        }
+        match self.client.send(ask).await {
+            Err(failure) if failure.is_missing() => Ok(None),
+            answer => answer.map(Some).map_err(|failure| failure.text()),
+        }
     }
-    let token = read(client, "auth/token/lookup-self").await;
-    Ok(Facts {
-        now_s: i64::try_from(now_s()).unwrap_or(i64::MAX),
-        seal,
-        members,
-        nodes,
-        own_accessor: plain(&token.unwrap_or_default()["accessor"]),
-        audit: read(client, "sys/audit").await,
-        // On a path that no policy names, only tokens for everything have rights.
-        access: read(client, "sys/access/holdfast-operator-check").await,
-        schedules: schedules(client).await,
-        leases: read(client, "sys/leases/count").await,
-        jobs: list(read(client, "sys/jobs").await, "parked"),
-        holders: read(client, "sys/ceremonies/holders").await,
-        game_days: read(client, "sys/gameday/results").await,
-        migration: read(client, "sys/migration").await.unwrap_or_default(),
-    })
-}
-
-async fn schedules(client: Client<'_>) -> Part<Vec<Json>> {
-    let config = format!("{SCHEDULES}/config");
-    let names = client.list(&config).await;
-    let names = names.map_err(|failure| reason(&config, &failure))?;
-    let mut schedules = Vec::new();
-    for name in names {
-        let mut schedule = read(client, &format!("{config}/{name}")).await?;
-        let status = read(client, &format!("{SCHEDULES}/status/{name}")).await?;
-        schedule["status"] = status;
-        schedule["name"] = name.into();
-        schedules.push(schedule);
-    }
-    Ok(schedules)
 }

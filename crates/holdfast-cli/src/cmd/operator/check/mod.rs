@@ -7,27 +7,40 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::session::Session;
 use clap::Args;
-use holdfast_readiness::{Finding, Report, Weight};
+use holdfast_readiness::{Facts, Finding, Report, Weight};
 use serde_json::{Value as Json, json};
 
 /// Check production readiness, and list the findings by severity with their remedies.
 ///
 /// All nodes must be reachable from this machine. Requires `read`, `list` and `sudo` on sys/*.
-/// Exits with 3 if a finding is serious or a check could not run.
+/// Exits with 3 if a finding is serious or a check that can find something serious could not run.
 #[derive(Args)]
 pub(crate) struct Check {}
 
 impl Check {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
+        // If this fails, there is no cluster to check.
+        let seal = session.get("sys/seal-status").await?;
+        if seal["sealed"] == true {
+            let (what, next) = match seal["initialized"] == false {
+                true => ("not initialized", "Run `holdfast operator init`."),
+                false => (
+                    "sealed",
+                    "Key holders unseal it with `holdfast operator unseal`.",
+                ),
+            };
+            let text = format!("nothing can be checked while the cluster is {what}");
+            return Err(Failure::local(text).with_hint(next));
+        }
         let Report {
             findings,
             unchecked,
             passed,
             rehearsed,
-        } = Report::of(&facts::collect(session).await?);
+            has_failed,
+        } = Report::of(&Facts::collect(session).await);
         show(session.out, &findings, &unchecked, &passed, &rehearsed)?;
-        let is_serious = |(_, found): &(&str, Finding)| found.weight == Weight::Serious;
-        if unchecked.is_empty() && !findings.iter().any(is_serious) {
+        if !has_failed {
             return Ok(());
         }
         Err(Failure::new(EXIT_FOUND, ""))
@@ -73,12 +86,24 @@ fn show(
             format!("  {}", found.fix),
         ]);
     }
-    for (check, why) in unchecked {
-        rows.push(vec![
-            "not checked".to_owned(),
-            (*check).to_owned(),
-            why.clone(),
-        ]);
+    // A node that is down is the same reason for many checks.
+    for (at, (check, why)) in unchecked.iter().enumerate() {
+        if unchecked[..at].iter().all(|(_, earlier)| earlier != why) {
+            let same = unchecked[at + 1..].iter().filter(|(_, later)| later == why);
+            let others = same.map(|(check, _)| *check).collect::<Vec<_>>().join(", ");
+            rows.push(vec![
+                "not checked".to_owned(),
+                (*check).to_owned(),
+                why.clone(),
+            ]);
+            rows.extend((!others.is_empty()).then(|| {
+                vec![
+                    String::new(),
+                    String::new(),
+                    format!("  Also for: {others}"),
+                ]
+            }));
+        }
     }
     if !rows.is_empty() {
         out.table(&["Severity", "Check", "Finding, reason and remedy"], &rows)?;
