@@ -129,7 +129,7 @@ async fn members_show_the_commit_and_the_format_of_each_node() {
         assert_eq!(node["commit"].as_str(), commit, "{node}");
         assert_eq!(node["newest_data_format"].to_string(), format, "{node}");
     }
-    let shown: Vec<&str> = commit.into_iter().chain([format]).collect();
+    let shown: Vec<&str> = commit.into_iter().chain([format, "yes"]).collect();
     let has_both = |row: &&str| row.split_whitespace().collect::<Vec<_>>().ends_with(&shown);
     assert_eq!(table.lines().filter(has_both).count(), 3, "{table}");
 }

@@ -152,7 +152,7 @@ fn role(member: &Json) -> &'static str {
     }
 }
 
-fn state(member: &Json) -> (&'static str, &'static str) {
+fn state(member: &Json) -> (&'static str, &str) {
     problem(member).unwrap_or(("good", "unsealed"))
 }
 

@@ -6,11 +6,11 @@ use crate::frame::Tab;
 use crate::reply::{Reply, html};
 use crate::text::{When, size, span};
 use askama::Template;
+use holdfast_readiness::health::{ClusterHealth, NodeFault, SILENT_MS, StopVerdict};
+use holdfast_wire::{DiskLevel, HaMember, HaStatus};
 use http::StatusCode;
 use serde_json::Value as Json;
 
-/// Maximum time in milliseconds without contact before the web UI shows a node as unreachable.
-const SILENCE_MS_MAX: u64 = 10_000;
 /// Maximum clock skew in milliseconds before the web UI shows a warning.
 const SKEW_MS_MAX: u64 = 500;
 /// Minimum remaining validity of a node's certificate in seconds before the web UI warns.
@@ -32,11 +32,13 @@ pub(crate) struct Node {
     disk: Option<u64>,
     disk_text: String,
     is_own: bool,
+    verdict: String,
 }
 
 pub(crate) struct Region {
     name: String,
     nodes: Vec<Node>,
+    verdict: String,
 }
 
 /// Something that needs attention.
@@ -113,40 +115,37 @@ pub(crate) async fn load(client: Client<'_>) -> Result<Cluster, Failure> {
         .as_array()
         .map(Vec::as_slice)
         .unwrap_or_default();
-    let own = data["answered_by"]["node_id"].as_u64();
+    let status: HaStatus = holdfast_readiness::parse("sys/ha-status", &data)
+        .map_err(|why| Failure::invalid(&why.to_string()))?;
+    let (health, own) = (
+        ClusterHealth::of(&status.nodes),
+        Some(status.answered_by.node_id),
+    );
     let leader_index = nodes
         .iter()
         .filter_map(|node| node["last_index"].as_u64())
         .max();
-    let mut alarms = alarms(nodes, &data["answered_by"]);
+    let mut alarms = alarms(&status.nodes, &data["answered_by"]);
     let mut regions: Vec<Region> = Vec::new();
-    for member in nodes {
-        let region = member["region"].as_str().unwrap_or_default();
-        let mut node = node(member, leader_index, own);
+    for (member, facts) in nodes.iter().zip(&status.nodes) {
+        let region = facts.region.as_str();
+        let mut node = node(member, leader_index, own, &health.without(&[facts.node_id]));
         node.facts.extend(read_lease(member, &data["answered_by"]));
         match regions.iter_mut().find(|known| known.name == region) {
             Some(known) => known.nodes.push(node),
             None => regions.push(Region {
                 name: region.to_owned(),
                 nodes: vec![node],
+                verdict: health
+                    .regions()
+                    .get(region)
+                    .map(shown_verdict)
+                    .unwrap_or_default(),
             }),
         }
     }
     regions.sort_by(|one, other| one.name.cmp(&other.name));
-    let voters = nodes.iter().filter(|node| node["voter"] == true);
-    let (up, all) = voters.fold((0_usize, 0), |(up, all), node| {
-        (
-            up + usize::from(problem(node).is_none_or(|(_, status)| status == "sealed")),
-            all + 1,
-        )
-    });
-    let spare = up.saturating_sub(all / 2 + 1);
-    let summary = match spare {
-        _ if up <= all / 2 => "Too few nodes are left to change anything.".to_owned(),
-        0 => "All data is available, but the cluster tolerates no node failure.".to_owned(),
-        1 => "One node may fail without an interruption.".to_owned(),
-        _ => format!("{spare} nodes may fail without an interruption."),
-    };
+    let summary = summary(&health);
     alarms.sort_by_key(|alarm| !alarm.bad);
     Ok(Cluster {
         name,
@@ -156,6 +155,22 @@ pub(crate) async fn load(client: Client<'_>) -> Result<Cluster, Failure> {
         alarms,
         visible: true,
     })
+}
+
+fn summary(health: &ClusterHealth<'_>) -> String {
+    match (health.without(&[]).reason, health.failure_tolerance()) {
+        (Some(why), _) => format!("Writes may fail: {why}."),
+        (_, 0) => "All data is available, but the cluster tolerates no node failure.".to_owned(),
+        (_, 1) => "One node may fail without an interruption.".to_owned(),
+        (_, spare) => format!("{spare} nodes may fail without an interruption."),
+    }
+}
+
+fn shown_verdict(verdict: &StopVerdict) -> String {
+    match &verdict.reason {
+        None => "Can be stopped now.".to_owned(),
+        Some(why) => format!("Cannot be stopped: {why}."),
+    }
 }
 
 /// What everybody may see.
@@ -178,22 +193,19 @@ async fn limited(client: Client<'_>, name: String) -> Result<Cluster, Failure> {
 }
 
 /// What is wrong with a node: how bad it is, and a word for it.
-pub(crate) fn problem(node: &Json) -> Option<(&'static str, &'static str)> {
-    let silent = node["last_contact_ms"]
-        .as_u64()
-        .is_none_or(|ms| ms > SILENCE_MS_MAX);
-    if node["quarantined"] == true {
-        Some(("bad", "in quarantine"))
-    } else if silent {
-        Some(("bad", "not reachable"))
-    } else if node["sealed"] == true {
-        Some(("warn", "sealed"))
-    } else {
-        None
-    }
+pub(crate) fn problem(node: &Json) -> Option<(&'static str, &str)> {
+    let fault = node["fault"].as_str()?;
+    Some((
+        if fault == NodeFault::Sealed.label() {
+            "warn"
+        } else {
+            "bad"
+        },
+        fault,
+    ))
 }
 
-fn node(member: &Json, leader_index: Option<u64>, own: Option<u64>) -> Node {
+fn node(member: &Json, leader_index: Option<u64>, own: Option<u64>, verdict: &StopVerdict) -> Node {
     let number = |name: &str| member[name].as_u64();
     let text = |name: &str| member[name].as_str().unwrap_or_default().to_owned();
     let (state, status) = problem(member).unwrap_or(("good", "serving"));
@@ -216,7 +228,7 @@ fn node(member: &Json, leader_index: Option<u64>, own: Option<u64>) -> Node {
             format!("{}.{} ms", rtt_us / 1000, rtt_us % 1000 / 100),
         ));
     }
-    if let Some(ms) = number("last_contact_ms").filter(|ms| *ms > SILENCE_MS_MAX) {
+    if let Some(ms) = number("last_contact_ms").filter(|ms| *ms >= SILENT_MS) {
         facts.push(("Last seen", format!("{} ago", span(ms / 1000))));
     }
     if !text("redundancy_zone").is_empty() {
@@ -249,6 +261,7 @@ fn node(member: &Json, leader_index: Option<u64>, own: Option<u64>) -> Node {
             format!("{} free of {}", size(free), size(total))
         }),
         is_own: own.is_some() && own == number("node_id"),
+        verdict: shown_verdict(verdict),
     }
 }
 
@@ -276,9 +289,17 @@ fn alarm(bad: bool, text: String, advice: &str) -> Alarm {
     }
 }
 
-fn alarms(nodes: &[Json], own: &Json) -> Vec<Alarm> {
-    let mut alarms: Vec<Alarm> = nodes.iter().flat_map(alarms_of).collect();
-    if !nodes.iter().any(|node| node["active_node"] == true) {
+fn alarms(nodes: &[HaMember], own: &Json) -> Vec<Alarm> {
+    let health = ClusterHealth::of(nodes);
+    let mut alarms: Vec<Alarm> = nodes
+        .iter()
+        .flat_map(|node| alarms_of(node, health.fault(node)))
+        .collect();
+    for (one, other) in health.broken_links() {
+        let text = format!("Nodes {one} and {other} cannot reach each other.");
+        alarms.push(alarm(true, text, "Allow UDP between their peer addresses."));
+    }
+    if !nodes.iter().any(|node| node.active_node) {
         alarms.push(alarm(
             true,
             "There is no leader, so nothing can be changed.".to_owned(),
@@ -303,37 +324,29 @@ fn alarms(nodes: &[Json], own: &Json) -> Vec<Alarm> {
 }
 
 /// What needs attention on one node.
-fn alarms_of(node: &Json) -> Vec<Alarm> {
-    let id = &node["node_id"];
-    let mut alarms = Vec::new();
-    alarms.extend(problem(node).map(|(bad, status)| match status {
-        "sealed" => alarm(
+fn alarms_of(node: &HaMember, fault: Option<NodeFault>) -> Vec<Alarm> {
+    let (id, enlarge) = (node.node_id, "Enlarge it, or delete what is not needed.");
+    let mut alarms = Vec::from_iter(fault.map(|fault| {
+        let advice = match fault {
+            NodeFault::Sealed => "Key holders open it on the page “Holders”.",
+            NodeFault::Quarantined => "Its disk has lost data. Replace it on the page “Members”.",
+            NodeFault::DiskFull => enlarge,
+            _ => "Check its machine, and its log.",
+        };
+        alarm(
+            fault != NodeFault::Sealed,
+            format!("Node {id} {fault}."),
+            advice,
+        )
+    }));
+    if node.disk_room == Some(DiskLevel::Low) {
+        alarms.push(alarm(
             false,
-            format!("Node {id} is sealed."),
-            "Key holders open it on the page “Holders”.",
-        ),
-        "in quarantine" => alarm(
-            true,
-            format!("Node {id} is in quarantine: its disk has lost data."),
-            "Replace it on the page “Members”.",
-        ),
-        _ => alarm(
-            bad == "bad",
-            format!("Node {id} cannot be reached."),
-            "Check whether its machine is up, and its log.",
-        ),
-    }));
-    let room = match node["disk_room"].as_str() {
-        Some("full") => Some((true, "full")),
-        Some("low") => Some((false, "almost full")),
-        _ => None,
-    };
-    alarms.extend(room.map(|(bad, how)| {
-        let text = format!("The disk of node {id} is {how}.");
-        alarm(bad, text, "Enlarge it, or delete what is not needed.")
-    }));
-    let skew_ms = node["clock_skew_ms"].as_i64().unwrap_or_default();
-    if skew_ms.unsigned_abs() > SKEW_MS_MAX {
+            format!("The disk of node {id} is almost full."),
+            enlarge,
+        ));
+    }
+    if node.clock_skew_ms.unsigned_abs() > SKEW_MS_MAX && fault != Some(NodeFault::ClockWrong) {
         let text = format!("The clock of node {id} is wrong.");
         alarms.push(alarm(false, text, "Check its time synchronisation."));
     }
@@ -363,20 +376,24 @@ mod tests {
 
     #[test]
     fn each_problem_gives_an_alarm() {
-        let fine = json!({ "node_id": 1, "active_node": true, "last_contact_ms": 0, "disk_room": "enough" });
-        assert!(alarms(std::slice::from_ref(&fine), &Json::Null).is_empty());
+        let fine = json!({
+            "node_id": 1, "active_node": true, "last_contact_ms": 0, "sealed": false, "quarantined": false,
+            "api_address": "", "voter": true, "region": "", "redundancy_zone": "", "clock_skew_ms": 0,
+        });
+        let alarms = |node| alarms(&[serde_json::from_value(node).unwrap()], &Json::Null);
+        assert!(alarms(fine.clone()).is_empty());
         for (name, value, expected) in [
             ("sealed", json!(true), "sealed"),
             ("quarantined", json!(true), "quarantine"),
-            ("last_contact_ms", json!(60_000), "reached"),
-            ("last_contact_ms", Json::Null, "reached"),
+            ("last_contact_ms", json!(60_000), "unreachable"),
+            ("last_contact_ms", Json::Null, "unreachable"),
             ("disk_room", json!("full"), "full"),
             ("clock_skew_ms", json!(-900), "clock"),
             ("active_node", json!(false), "no leader"),
         ] {
             let mut node = fine.clone();
             node[name] = value;
-            let found = alarms(&[node], &Json::Null);
+            let found = alarms(node);
             assert!(
                 found.len() == 1 && found[0].text.contains(expected),
                 "{name}"

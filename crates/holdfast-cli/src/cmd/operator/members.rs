@@ -9,6 +9,9 @@ use crate::session::Session;
 use crate::vault;
 use clap::{Args, Subcommand};
 use holdfast_client::Request;
+use holdfast_readiness::health::{ClusterHealth, NodeFault};
+use holdfast_readiness::read_members;
+use holdfast_wire::HaMember;
 use serde_json::{Map, Value as Json, json};
 
 /// List and change the cluster's Raft members.
@@ -17,7 +20,7 @@ use serde_json::{Map, Value as Json, json};
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Members {
-    /// First wait until all nodes are unsealed and caught up, as a rolling upgrade requires.
+    /// First wait until all nodes are healthy, unsealed and caught up, as a rolling upgrade requires.
     #[arg(long)]
     wait: bool,
     #[command(subcommand)]
@@ -28,6 +31,18 @@ pub(crate) struct Members {
 enum Command {
     /// List the members.
     List,
+    /// Say whether writes go on if these nodes stop now, all together.
+    ///
+    /// Exits with 0 if they do, and with 3 if they do not or if that is not known. Takes up to ten seconds, because only
+    /// reports that are younger than the command count. Requires `read` on sys/ha-status.
+    CanStop {
+        /// Node IDs.
+        #[arg(value_name = "NODE", required_unless_present = "region")]
+        nodes: Vec<u64>,
+        /// Also all nodes of this region; can be repeated.
+        #[arg(long, value_name = "NAME")]
+        region: Vec<String>,
+    },
     /// Invite a new node; the same as `holdfast cluster invite`.
     Add(Invite),
     /// Promote a node to voter. Autopilot promotes new nodes automatically.
@@ -58,6 +73,9 @@ impl Members {
         }
         match self.command {
             None | Some(Command::List) => list(session).await,
+            Some(Command::CanStop { nodes, region }) => {
+                members_wait::can_stop(session, &nodes, &region).await
+            }
             Some(Command::Add(invite)) => invite.run(session).await,
             Some(Command::Promote(Node { node })) => {
                 change(session, "promote", node, "is now a voter").await
@@ -89,10 +107,9 @@ async fn replace(session: &Session, node: u64, names: TlsNames) -> Result<(), Fa
         );
         return Err(Failure::local(text));
     }
-    let voters = || nodes.iter().filter(|member| member["voter"] == true);
-    let others = voters().filter(|member| member["node_id"] != node).count();
+    let members = read_members(session, &status).await?;
     // Nobody can join while there is no majority.
-    let machine = if others * 2 > voters().count() {
+    let machine = if ClusterHealth::of(&members).without(&[node]).can_stop {
         "The new node can run on the same machine: stop the old one, wait until it has exited, save its audit logs and backups, and empty its data directory first."
     } else {
         "Until then, the cluster needs the old node for quorum: keep it running."
@@ -112,6 +129,9 @@ pub(super) async fn list(session: &Session) -> Result<(), Failure> {
     }
     let body = response.body.unwrap_or_default();
     let (nodes, own) = (elements(&body["nodes"]), &body["answered_by"]);
+    // Other servers, such as Vault, have only the table.
+    let members = read_members(session, &body).await.unwrap_or_default();
+    let health = ClusterHealth::of(&members);
     let mut headings = vec![
         "Node",
         "Role",
@@ -129,14 +149,27 @@ pub(super) async fn list(session: &Session) -> Result<(), Failure> {
     let has_leases =
         own["read_leases"] == true || nodes.iter().any(|node| node["read_lease"] == true);
     headings.extend(has_leases.then_some("Read lease"));
+    headings.push("Can stop");
     let row = |member: &Map<String, Json>| {
         let holds = member.get("read_lease").and_then(Json::as_bool) == Some(true);
-        let mut row = member_row(member);
+        let facts = members
+            .iter()
+            .find(|one| member.get("node_id").is_some_and(|id| *id == one.node_id));
+        let mut row = member_row(member, facts.map(|one| health.fault(one)));
         row.extend(has_leases.then(|| if holds { "yes" } else { "no" }.to_owned()));
+        let can_stop = facts.map(|one| health.without(&[one.node_id]).can_stop);
+        row.push(
+            can_stop
+                .map_or("unknown", |can| if can { "yes" } else { "no" })
+                .to_owned(),
+        );
         row
     };
     let rows: Vec<Vec<String>> = nodes.iter().filter_map(Json::as_object).map(row).collect();
     session.out.table(&headings, &rows)?;
+    for line in verdicts(&members, &health) {
+        session.out.line(&line)?;
+    }
     if !has_leases {
         return Ok(());
     }
@@ -147,6 +180,38 @@ pub(super) async fn list(session: &Session) -> Result<(), Failure> {
     session.out.line(&format!(
         "Node {node} has answered {local} of {all} linearizable reads locally since it started."
     ))
+}
+
+/// The lines below the table.
+fn verdicts(members: &[HaMember], health: &ClusterHealth<'_>) -> Vec<String> {
+    if members.is_empty() {
+        return Vec::new();
+    }
+    let mut lines = vec![
+        String::new(),
+        format!("Failure tolerance: {}", health.failure_tolerance()),
+    ];
+    for (one, other) in health.broken_links() {
+        lines.push(format!("Nodes {one} and {other} cannot reach each other."));
+    }
+    for id in members.iter().map(|one| one.node_id) {
+        lines.extend(
+            health
+                .without(&[id])
+                .reason
+                .map(|why| format!("Node {id} cannot be stopped: {why}.")),
+        );
+    }
+    lines.extend(
+        health
+            .regions()
+            .into_iter()
+            .map(|(name, verdict)| match verdict.reason {
+                None => format!("Region {name} can be stopped."),
+                Some(why) => format!("Region {name} cannot be stopped: {why}."),
+            }),
+    );
+    lines
 }
 
 /// Such as `1.5 of 20.0 GiB (low)`.
@@ -165,10 +230,8 @@ fn free_disk(member: &Map<String, Json>) -> String {
     format!("{free} of {total} GiB{room}")
 }
 
-/// A node that was not heard of for this long is shown as unreachable.
-const UNREACHABLE_MS: u64 = 10_000;
-
-fn member_row(member: &Map<String, Json>) -> Vec<String> {
+/// `fault` is `None` if it is not known.
+fn member_row(member: &Map<String, Json>, fault: Option<Option<NodeFault>>) -> Vec<String> {
     let text = |name: &str| {
         member
             .get(name)
@@ -176,20 +239,15 @@ fn member_row(member: &Map<String, Json>) -> Vec<String> {
             .map(plain_text)
     };
     let is = |name: &str| member.get(name).and_then(Json::as_bool);
-    let contact_ms = member.get("last_contact_ms").and_then(Json::as_u64);
-    let is_reachable = contact_ms.is_some_and(|ms| ms < UNREACHABLE_MS);
+    let is_reachable = fault != Some(Some(NodeFault::Unreachable));
     let role = match (is("active_node"), is("voter")) {
         (Some(true), _) if is_reachable => "leader",
         (_, Some(false)) => "learner",
         _ => "follower",
     };
-    let state = match (is("quarantined"), is("sealed")) {
-        _ if !is_reachable => "unreachable",
-        (Some(true), _) => "quarantined",
-        (_, Some(true)) => "sealed",
-        (_, Some(false)) => "unsealed",
-        _ => "unknown",
-    };
+    let state = fault.map_or("unknown", |fault| {
+        fault.map_or("unsealed", NodeFault::label)
+    });
     vec![
         text("node_id")
             .or_else(|| text("hostname"))

@@ -1,11 +1,16 @@
-//! `holdfast operator members --wait`: between the upgrades of two nodes, so that never two are away at once.
+//! `holdfast operator members --wait` and `can-stop`, between the restarts of two nodes.
+//!
+//! An observation counts only if it is younger than the command: an older one may be from before the last restart.
 
+use crate::cli::EXIT_FOUND;
 use crate::failure::Failure;
 use crate::output::print_stderr;
-use crate::response::elements;
 use crate::session::Session;
 use holdfast_client::Request;
-use serde_json::Value as Json;
+use holdfast_readiness::health::{ClusterHealth, SILENT_MS, StopVerdict};
+use holdfast_readiness::read_members;
+use holdfast_wire::HaMember;
+use serde_json::json;
 use std::time::{Duration, Instant};
 
 /// Pause between two questions.
@@ -14,20 +19,25 @@ const PAUSE: Duration = Duration::from_millis(250);
 const SHOWN_AFTER: Duration = Duration::from_secs(2);
 /// Maximum time that `operator members` waits for the nodes, which may need key holders first.
 const WAIT_MAX: Duration = Duration::from_hours(1);
+/// A "no" is final after this many milliseconds. Until then, a node that has just returned may not count yet.
+const NO_AFTER_MS: u64 = SILENT_MS / 2;
 
-/// Waits until every node answers, is unsealed and has all that was written before.
+fn millis_since(start: Instant) -> u64 {
+    u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Waits until every node is healthy, reaches the others, and has all that was written before.
 pub(super) async fn until_all_serve(session: &Session) -> Result<(), Failure> {
     let start = Instant::now();
     let mut written = None;
     let mut shown = String::new();
     loop {
-        let asked = session.client.call(Request::get("sys/ha-status")).await;
-        let reason = match asked {
+        let waited_ms = millis_since(start);
+        let reason = match session.client.call(Request::get("sys/ha-status")).await {
             Ok(answer) => {
-                let body = answer.body.unwrap_or_default();
-                let nodes = elements(&body["nodes"]);
-                let written = *written.get_or_insert_with(|| last_index(nodes));
-                find_missing(nodes, start.elapsed(), written)
+                let members = read_members(session, &answer.body.unwrap_or_default()).await?;
+                written = written.or_else(|| members.iter().filter_map(|one| one.last_index).max());
+                find_missing(&members, waited_ms, written)
             }
             // Only this node is sealed or has no leader, or it is the one that restarts.
             Err(error) if matches!(error.status(), None | Some(503)) => {
@@ -51,79 +61,123 @@ pub(super) async fn until_all_serve(session: &Session) -> Result<(), Failure> {
     }
 }
 
-fn last_index(nodes: &[Json]) -> u64 {
-    let indexes = nodes.iter().filter_map(|node| node["last_index"].as_u64());
-    indexes.max().unwrap_or(0)
+fn find_missing(members: &[HaMember], waited_ms: u64, written: Option<u64>) -> Option<String> {
+    let health = ClusterHealth::of(members);
+    for one in members {
+        let id = one.node_id;
+        if let Some(fault) = health.fault(one) {
+            return Some(format!("node {id} {fault}; {}", fault.remedy(id)));
+        } else if one.last_contact_ms > Some(waited_ms) {
+            return Some(format!("node {id} is unreachable"));
+        } else if one.last_index < written {
+            return Some(format!("node {id} is catching up"));
+        }
+    }
+    if let Some((one, other)) = health.broken_links().first() {
+        return Some(format!("nodes {one} and {other} cannot reach each other"));
+    }
+    (!members.iter().any(|one| one.active_node)).then(|| "there is no leader".to_owned())
 }
 
-/// What the cluster lacks. An answer counts only if it is younger than this command: an older one may be from before the
-/// restart.
-fn find_missing(nodes: &[Json], waited: Duration, written: u64) -> Option<String> {
-    let waited_ms = u64::try_from(waited.as_millis()).unwrap_or(u64::MAX);
-    let of_node = |node: &Json| {
-        let id = &node["node_id"];
-        let answered = node["last_contact_ms"]
-            .as_u64()
-            .is_some_and(|ms| ms < waited_ms);
-        if node["quarantined"] == true {
-            return Some(format!(
-                "node {id} is quarantined; replace it with `holdfast operator members replace {id}`"
-            ));
-        }
-        if !answered {
-            return Some(format!("node {id} is unreachable"));
-        }
-        if node["sealed"] != false {
-            return Some(format!(
-                "node {id} is sealed; key holders unseal it with `holdfast operator unseal`"
-            ));
-        }
-        let is_behind = node["last_index"]
-            .as_u64()
-            .is_none_or(|index| index < written);
-        is_behind.then(|| format!("node {id} is catching up"))
+/// The IDs of these nodes and of all in these regions.
+fn chosen(members: &[HaMember], nodes: &[u64], regions: &[String]) -> Result<Vec<u64>, Failure> {
+    let unknown = |text| {
+        Err(Failure::local(text).with_hint("`holdfast operator members` lists the members."))
     };
-    if let Some(missing) = nodes.iter().find_map(of_node) {
-        return Some(missing);
+    if let Some(id) = nodes
+        .iter()
+        .find(|id| members.iter().all(|one| one.node_id != **id))
+    {
+        return unknown(format!("node {id} is not a member"));
     }
-    let has_leader = nodes.iter().any(|node| node["active_node"] == true);
-    (!has_leader).then(|| "there is no leader".to_owned())
+    if let Some(name) = regions
+        .iter()
+        .find(|name| members.iter().all(|one| one.region != **name))
+    {
+        return unknown(format!("no member is in the region {name:?}"));
+    }
+    let is_chosen = |one: &&HaMember| nodes.contains(&one.node_id) || regions.contains(&one.region);
+    Ok(members
+        .iter()
+        .filter(is_chosen)
+        .map(|one| one.node_id)
+        .collect())
+}
+
+/// Ends within twice [`SILENT_MS`], because older observations do not count as working.
+pub(super) async fn can_stop(
+    session: &Session,
+    nodes: &[u64],
+    regions: &[String],
+) -> Result<(), Failure> {
+    let (start, mut has_told) = (Instant::now(), false);
+    let (ids, StopVerdict { can_stop, reason }) = loop {
+        let waited_ms = millis_since(start);
+        let members = read_members(session, &session.get("sys/ha-status").await?).await?;
+        let (ids, health) = (
+            chosen(&members, nodes, regions)?,
+            ClusterHealth::of(&members),
+        );
+        let verdict = health.without(&ids);
+        if health.is_observed_within(waited_ms) && (verdict.can_stop || waited_ms > NO_AFTER_MS) {
+            break (ids, verdict);
+        }
+        if waited_ms > 1_000 && !std::mem::replace(&mut has_told, true) {
+            print_stderr("Waiting for a current report from each node.");
+        }
+        tokio::time::sleep(PAUSE).await;
+    };
+    let listed = ids
+        .iter()
+        .map(u64::to_string)
+        .collect::<Vec<_>>()
+        .join(", ");
+    let noun = if ids.len() == 1 { "Node" } else { "Nodes" };
+    match &reason {
+        _ if session.out.is_json() => session
+            .out
+            .json(&json!({ "nodes": ids, "can_stop": can_stop, "reason": reason })),
+        None => session
+            .out
+            .line(&format!("{noun} {listed} can be stopped.")),
+        Some(reason) => session
+            .out
+            .line(&format!("{noun} {listed} cannot be stopped: {reason}.")),
+    }?;
+    can_stop
+        .then_some(())
+        .ok_or_else(|| Failure::new(EXIT_FOUND, ""))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::Value as Json;
 
     #[test]
     fn restarted_node_counts_when_it_serves_again() {
         let node = |id: u64, change: Json| {
-            let mut node = json!({
+            let node = json!({
                 "node_id": id, "active_node": id == 1, "quarantined": false, "sealed": false, "last_contact_ms": 40,
-                "last_index": 9,
+                "last_index": 9, "api_address": "", "voter": true, "region": "", "redundancy_zone": "", "clock_skew_ms": 0,
             });
-            for (name, value) in change.as_object().unwrap() {
-                node[name] = value.clone();
-            }
-            node
+            serde_json::from_value(holdfast_wire::response(&change, node)).unwrap()
         };
-        let missing = |change: Json| {
-            let nodes = [node(1, json!({})), node(2, change)];
-            find_missing(&nodes, Duration::from_millis(900), 9)
-        };
+        let missing =
+            |change: Json| find_missing(&[node(1, json!({})), node(2, change)], 900, Some(9));
         assert_eq!(missing(json!({})), None);
         for (change, expected) in [
             (json!({ "last_contact_ms": null }), "is unreachable"),
-            (json!({ "last_contact_ms": 900 }), "is unreachable"),
+            (json!({ "last_contact_ms": 901 }), "is unreachable"),
             (json!({ "sealed": true }), "is sealed"),
+            (json!({ "disk_stalled": true }), "stalled"),
             (json!({ "last_index": 8 }), "catching up"),
             (json!({ "quarantined": true }), "members replace 2"),
         ] {
             let reason = missing(change).unwrap();
             assert!(reason.contains(expected), "{reason}");
         }
-        let nodes = [node(2, json!({}))];
-        let reason = find_missing(&nodes, Duration::from_secs(1), 9);
+        let reason = find_missing(&[node(2, json!({}))], 900, Some(9));
         assert_eq!(reason.as_deref(), Some("there is no leader"));
     }
 }
