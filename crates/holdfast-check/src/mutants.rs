@@ -17,7 +17,7 @@ pub struct Mutant {
 }
 
 /// All seeded bugs.
-pub static MUTANTS: [Mutant; 32] = [
+pub static MUTANTS: [Mutant; 33] = [
     // A leader acknowledges a write as soon as it is in its own log.
     mutant("ack-before-quorum", "durability"),
     // The log reports entries as durable before they are synced.
@@ -70,6 +70,8 @@ pub static MUTANTS: [Mutant; 32] = [
     mutant("scan-stale", "crl"),
     // A rekey wraps the same root key for the new shares.
     mutant("rekey-keeps-keys", "unsealing"),
+    // The health model takes every link between two running nodes for working.
+    mutant("health-ignores-links", "can-stop"),
     // An entry is committed and applied before every holder of a read lease has received it.
     lease_mutant("applied-unreleased", "linearizability"),
     // A holder uses its lease before it has applied the lease's floor.

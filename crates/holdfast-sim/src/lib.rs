@@ -19,6 +19,7 @@
 //! 2. One run uses one thread. Runs on several threads are independent.
 
 mod accounts;
+mod can_stop;
 mod cluster;
 mod committed_log;
 mod dependents;

@@ -1,6 +1,7 @@
 //! One run: starts a cluster with clients, injects faults, heals them, and checks the result.
 
 use crate::accounts;
+use crate::can_stop;
 use crate::cluster::Cluster;
 use crate::dependents;
 use crate::evidence;
@@ -263,11 +264,14 @@ async fn simulate(seed: u64, options: Options) -> Outcome {
     };
     let log = &invariants.committed_log;
     let verdicts = evidence::check(&cluster, options, &canaries, &history, log, recovery);
+    let mut exercised = exercised(&cluster, &history, options);
     if invariants.violations.is_empty()
         && verdicts.iter().all(|verdict| verdict.ruling == Ruling::Ok)
-        && let Err(what) = unsealing::check(&cluster).await
     {
-        invariants.report(&trace, "unsealing", what);
+        match check_recovered(&cluster).await {
+            Ok(has_stopped) => exercised.extend([("safe-stop", u64::from(has_stopped))]),
+            Err((checker, what)) => invariants.report(&trace, checker, what),
+        }
     }
     cluster.kill_all();
     Outcome {
@@ -279,7 +283,7 @@ async fn simulate(seed: u64, options: Options) -> Outcome {
         answered: history.operations.iter().filter(|op| op.is_ok()).count() as u64,
         operations: history.operations.len() as u64,
         took_ns: trace.now_ns(),
-        exercised: exercised(&cluster, &history, options),
+        exercised,
         invariant_violations: invariants.violations,
         verdicts,
         lines: trace.take_lines(),
@@ -287,6 +291,16 @@ async fn simulate(seed: u64, options: Options) -> Outcome {
         restores: cluster.operator.restores(),
         history,
     }
+}
+
+/// The checks that disturb the cluster. An error has the name of its checker.
+async fn check_recovered(cluster: &Cluster) -> Result<bool, (&'static str, String)> {
+    unsealing::check(cluster)
+        .await
+        .map_err(|what| ("unsealing", what))?;
+    can_stop::check(cluster)
+        .await
+        .map_err(|what| ("can-stop", what))
 }
 
 /// Operations that must succeed in some run of a sweep.

@@ -130,6 +130,10 @@ pub(crate) async fn check(cluster: &Cluster) -> Result<(), String> {
                 .serves_sealed_nodes
                 .store(true, Ordering::Relaxed);
             unseals(barrier, "automatic seal", async {}).await?;
+            cluster
+                .kms
+                .serves_sealed_nodes
+                .store(false, Ordering::Relaxed);
         }
         check_retired_shares(&cluster, barrier)
     });
