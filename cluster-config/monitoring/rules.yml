@@ -66,15 +66,18 @@ groups:
         annotations:
           summary: "{{ $labels.cluster }} has no leader, so writes fail"
           runbook: "docs/operations/runbooks.md#holdfastnoleader"
+      # A node that does not reach all others reports too little, never too much. Nodes of 0.3.0 lack the metric.
       - alert: HoldfastNoSpareNode
         expr: >-
-          count by (cluster) (holdfast_node_info{voter="true"}) <= floor(max by (cluster) (holdfast_raft_voters) / 2) + 1
+          max by (cluster) (holdfast_failure_tolerance) == 0 and max by (cluster) (holdfast_raft_voters) > 2
+          or count by (cluster) (holdfast_node_info{voter="true"}) <= floor(max by (cluster) (holdfast_raft_voters) / 2) + 1
           and count by (cluster) (holdfast_node_info{voter="true"}) < max by (cluster) (holdfast_raft_voters)
+          unless max by (cluster) (holdfast_failure_tolerance) > 0
         for: 10m
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.cluster }} loses its quorum if one more voter fails"
+          summary: "{{ $labels.cluster }} stops if one more node fails"
           runbook: "docs/operations/runbooks.md#holdfastnosparenode"
       - alert: HoldfastErrorBudgetBurn
         expr: >-
@@ -126,6 +129,18 @@ groups:
         annotations:
           summary: "Node {{ $labels.peer }} of {{ $labels.cluster }} is sealed"
           runbook: "docs/operations/runbooks.md#holdfastnodesealed"
+      # The second part finds a node that is scraped, but reaches no peer that could report it.
+      - alert: HoldfastLinkBroken
+        expr: >-
+          max by (cluster) (holdfast_broken_links) > 0
+          or min by (cluster) (holdfast_peer_reachable
+          and on (cluster, peer) label_replace(holdfast_node_info{voter="true"}, "peer", "$1", "node", "(.*)")) == 0
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Running nodes of {{ $labels.cluster }} cannot reach each other"
+          runbook: "docs/operations/runbooks.md#holdfastlinkbroken"
       - alert: HoldfastAutoUnsealFailing
         expr: >-
           holdfast_auto_unseal_healthy == 0
@@ -238,7 +253,7 @@ groups:
           runbook: "docs/operations/runbooks.md#holdfastbackupfailing"
       - alert: HoldfastAuditWaiting
         expr: >-
-          holdfast_audit_waiting_bytes > 50e6
+          holdfast_audit_waiting_bytes > 50e6 or holdfast_audit_waiting_bytes > 0 and holdfast_audit_failing == 1
         for: 10m
         labels:
           severity: ticket
@@ -257,6 +272,7 @@ groups:
       - alert: HoldfastLeaseNotRevoked
         expr: >-
           sum by (cluster) (increase(holdfast_lease_revocations_total{outcome="given_up"}[1d])) > 0
+          or max by (cluster) (holdfast_leases_irrevocable) > 0
         labels:
           severity: ticket
         annotations:

@@ -10,4 +10,5 @@ pub mod entra;
 pub mod google;
 pub mod https;
 pub mod microsoft;
+pub mod prometheus;
 pub mod secret_stores;

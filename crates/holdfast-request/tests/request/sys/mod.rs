@@ -19,3 +19,4 @@ mod restore_pause;
 mod retired_keys;
 pub(crate) mod snapshots;
 mod vault_answers;
+mod verdicts;
