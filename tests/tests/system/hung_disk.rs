@@ -1,9 +1,9 @@
 //! A leader whose syncs work, but whose reads of files never return.
 
-use holdfast_shim_layout::{self as layout, calls, effect, rule};
+use crate::verdicts::faults::Shim;
+use holdfast_shim_layout::{calls, effect};
 use holdfast_tests::{Cluster, eventually};
 use serde_json::json;
-use std::os::unix::fs::FileExt as _;
 
 #[tokio::test]
 async fn leader_that_cannot_read_reports_it_and_is_replaced() {
@@ -14,24 +14,8 @@ async fn leader_that_cannot_read_reports_it_and_is_replaced() {
     for path in &paths {
         sick.post(path, secret.clone()).await.expect(200);
     }
-    let control = tempfile::NamedTempFile::new().unwrap();
-    let file = control.as_file();
-    file.set_len(layout::PAGE_BYTES as u64).unwrap();
-    let set = |word: usize, value: u64| {
-        file.write_all_at(&value.to_ne_bytes(), word as u64 * 8)
-            .unwrap()
-    };
-    set(layout::MAGIC_AT, layout::MAGIC);
-    set(rule::CALLS, calls::READ);
-    set(rule::EFFECT, effect::HANG);
-    let built = std::env::current_exe()
-        .unwrap()
-        .with_file_name("libholdfast_shim.so");
-    let library = std::env::var_os("HOLDFAST_SHIM").unwrap_or_else(|| built.into());
-    cluster.node(1).variables = vec![
-        ("LD_PRELOAD".into(), library),
-        (layout::CONTROL_ENV.into(), control.path().into()),
-    ];
+    let shim = Shim::new();
+    cluster.node(1).variables = shim.variables();
     // A restart moves the rows into a file and empties the caches.
     cluster.node(1).stop();
     cluster.start(1).await;
@@ -42,7 +26,7 @@ async fn leader_that_cannot_read_reports_it_and_is_replaced() {
     })
     .await;
 
-    set(rule::ACTIVE, 1);
+    shim.break_disk(calls::READ, effect::HANG, 0);
     for path in paths.clone() {
         let sick = cluster.root(1);
         tokio::spawn(async move { sick.try_send("GET", &path, None).await.is_ok() });
@@ -66,7 +50,7 @@ async fn leader_that_cannot_read_reports_it_and_is_replaced() {
     })
     .await;
 
-    set(rule::ACTIVE, 0);
+    shim.repair_disk();
     eventually("node 1 to recover", || async {
         sick.get("sys/health?standbyok=true").await.status == 200
     })

@@ -13,7 +13,6 @@ mod behaviour;
 mod ceremonies;
 mod cert;
 mod chart;
-mod check;
 mod cluster_settings;
 mod crash_points;
 mod curl;
@@ -73,6 +72,7 @@ mod upgrade;
 mod users_text;
 mod vault;
 mod vaultrs;
+mod verdicts;
 mod watch;
 
 use holdfast_databases as database_servers;

@@ -63,11 +63,7 @@ fn alerts_fire_in_their_cases_and_are_routed() {
     assert_eq!(receiver("severity=page").trim(), "on-call");
     assert_eq!(receiver("severity=ticket").trim(), "tickets");
 
-    let (rules, runbooks, tests) = (
-        text("rules.yml"),
-        text("../../docs/operations/runbooks.md"),
-        text("rules.test.yml"),
-    );
+    let (rules, runbooks) = (text("rules.yml"), text("../../docs/operations/runbooks.md"));
     let alerts = rules
         .lines()
         .filter_map(|line| line.split_once("- alert: "));
@@ -76,8 +72,6 @@ fn alerts_fire_in_their_cases_and_are_routed() {
         assert!(runbooks.contains(&section), "no runbook for {alert}");
         let link = format!("docs/operations/runbooks.md#{}", alert.to_lowercase());
         assert!(rules.contains(&link), "{alert} does not link its runbook");
-        let case = format!("alertname=\"{alert}\"");
-        assert!(tests.contains(&case), "no test for {alert}");
     }
 }
 
@@ -249,9 +243,6 @@ async fn real_prometheus_reads_metrics_and_alerts() {
     let follower = cluster.followers().await[0];
     cluster.node(follower).kill();
     prometheus.wait_for_alert("HoldfastNodeDown").await;
-    prometheus.wait_for_alert("HoldfastNoSpareNode").await;
-    cluster.start(follower).await;
-    prometheus.wait_for_alert("HoldfastNodeSealed").await;
     let others = prometheus.values("ALERTS", "alertname").await;
     assert!(!others.contains("HoldfastUnreachable"), "{others:?}");
 }

@@ -1,0 +1,169 @@
+//! A node that is set up against the manual in every way.
+
+use super::faults::Shim;
+use super::*;
+use holdfast_doubles::prometheus::PROMTOOL;
+use holdfast_tests::{are_installed, free_address, unsupported};
+use serde_json::json;
+
+const SCHEDULE: &str = "sys/storage/raft/snapshot-auto";
+
+async fn post(cluster: &Cluster, path: &str, body: Value) {
+    let answer = cluster.root(1).post(path, body).await;
+    assert!(answer.status.is_success(), "{path}: {}", answer.text);
+}
+
+/// Replaces the certificates with some that expire in five days.
+fn age_certificates(cluster: &Cluster) {
+    let (shim, certs) = (Shim::new(), cluster.dir().join("certs"));
+    shim.shift_clock(-3645 * 86_400);
+    std::fs::remove_dir_all(&certs).unwrap();
+    let mut create = Command::new(binary());
+    create
+        .args(["cluster", "certs", "--name=test", "--nodes=1", "--out"])
+        .arg(certs);
+    assert!(
+        create
+            .envs(shim.variables())
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
+}
+
+async fn audit_and_backups_fail(cluster: &Cluster) {
+    let before = scrape(cluster).await;
+    assert_rule_fails("audit", "No audit device", cluster).await;
+    post(
+        cluster,
+        "sys/audit/none",
+        json!({ "type": "file", "options": { "file_path": "discard" } }),
+    )
+    .await;
+    assert_rule_fails("audit", "discard their records", cluster).await;
+    let options = json!({ "address": free_address().to_string(), "socket_type": "tcp" });
+    post(
+        cluster,
+        "sys/audit/gone",
+        json!({ "type": "socket", "options": options }),
+    )
+    .await;
+    assert_rule_fails("audit", "gone/ fails on node 1", cluster).await;
+    assert_fires("HoldfastAuditWaiting", &before, cluster).await;
+
+    assert_rule_fails("backups", "No snapshots are scheduled", cluster).await;
+    assert_fires("HoldfastNoBackup", &before, cluster).await;
+    let bucket = json!({
+        "interval": "1h", "storage_type": "aws-s3", "aws_s3_bucket": "none", "aws_s3_region": "none",
+        "aws_s3_endpoint": cluster.nodes[0].api, "aws_s3_force_path_style": true,
+        "aws_access_key_id": "a", "aws_secret_access_key": "b",
+    });
+    post(cluster, &format!("{SCHEDULE}/config/hourly"), bucket).await;
+    assert_rule_fails("backups", "of schedule hourly failed", cluster).await;
+    assert_fires("HoldfastBackupFailing", &before, cluster).await;
+    assert_fires("HoldfastBackupOld", &before, cluster).await;
+}
+
+async fn last_passed_rehearsal_outlives_later_results(cluster: &Cluster) {
+    assert_rule_fails("game days", "A restore was never rehearsed", cluster).await;
+    for verdict in ["passed"].into_iter().chain(["failed"; 51]) {
+        let result = json!({ "plan": "p", "rehearsed": "restore", "verdict": verdict, "report_sha256": "0".repeat(64) });
+        post(cluster, "sys/gameday/results", result).await;
+    }
+    let report = assert_rule_fails("game days", ", failed", cluster).await;
+    assert!(report["last_rehearsed"]["restore"].is_string(), "{report}");
+}
+
+#[tokio::test]
+async fn each_omission_is_reported() {
+    if !are_installed(&[PROMTOOL]) {
+        return;
+    }
+    let (mut cluster, shim) = (Cluster::configured(1), Shim::new());
+    age_certificates(&cluster);
+    configure_seal(&cluster, 1);
+    configure(&cluster, 1, "[limits]\nwaiting_requests = 1\n");
+    cluster.configure_read_leases(&[1]).unwrap();
+    // The first start has a wrong clock.
+    shim.shift_clock(600);
+    cluster.node(1).variables = shim.variables();
+    cluster.start(1).await;
+    cluster.initialize(1, 1).await;
+    cluster.unseal(1).await;
+    post(
+        &cluster,
+        "sys/cluster/settings",
+        json!({ "read_lease_regions": ["nowhere"] }),
+    )
+    .await;
+    assert_rule_fails("voters", "Only 1", &cluster).await;
+    assert_rule_fails("key shares", "One key share is enough", &cluster).await;
+    assert_rule_fails("root tokens", "is a root token", &cluster).await;
+    assert_rule_fails("encryption", "plain HTTP", &cluster).await;
+    assert_rule_fails("certificates", "for other nodes ends in", &cluster).await;
+    assert_rule_fails("monitoring", "Nothing monitors", &cluster).await;
+    last_passed_rehearsal_outlives_later_results(&cluster).await;
+    assert_rule_fails("read leases", "nowhere", &cluster).await;
+    audit_and_backups_fail(&cluster).await;
+
+    cluster.node(1).stop();
+    shim.shift_clock(0);
+    std::fs::write(cluster.dir().join("seal-1.key"), "f".repeat(64)).unwrap();
+    cluster.start(1).await;
+    cluster.unseal(1).await;
+    configure(&cluster, 1, "[mistyped]\n");
+    let before = scrape(&cluster).await;
+    assert_rule_fails("clocks", "The cluster's time is", &cluster).await;
+    assert_rule_fails("automatic seals", "own-1 on node 1: fails", &cluster).await;
+    assert_fires("HoldfastCertificateExpires", &before, &cluster).await;
+    assert_fires("HoldfastAutoUnsealFailing", &before, &cluster).await;
+    assert_rule_fails("configuration files", "node 1 is invalid", &cluster).await;
+    post(&cluster, "sys/auth/userpass", json!({ "type": "userpass" })).await;
+    let root = cluster.root(1);
+    let hash = |_| {
+        root.post(
+            "auth/userpass/users/a",
+            json!({ "password": "correct horse" }),
+        )
+    };
+    futures::future::join_all((0..16).map(hash)).await;
+    assert_fires("HoldfastTurnedAway", &before, &cluster).await;
+}
+
+#[tokio::test]
+async fn full_disk_and_unused_share_are_reported() {
+    let mut cluster = Cluster::configured(1);
+    let disk = cluster.nodes[0].disk.display().to_string();
+    let mount = r#"mkdir -p "$0" && mount -t tmpfs -o size=256m tmpfs "$0" && exec "$@""#;
+    let launcher = ["unshare", "-rm", "sh", "-c", mount, &disk];
+    if !are_installed(&[PROMTOOL]) {
+        return;
+    } else if !Command::new("env")
+        .args(launcher)
+        .arg("true")
+        .status()
+        .unwrap()
+        .success()
+    {
+        return unsupported("it needs a mount namespace");
+    }
+    cluster.node(1).launcher = launcher.map(str::to_owned).into();
+    let cluster = cluster.made_ready().await;
+    let before = scrape(&cluster).await;
+    // The third share was never used.
+    assert_rule_fails("key holders", "(overdue: share ", &cluster).await;
+    assert_fires("HoldfastKeyHoldersOverdue", &before, &cluster).await;
+    let filler = format!("/proc/{}/root{disk}/filler", cluster.nodes[0].pid());
+    let fill = r#"fallocate -l $(( $(stat -fc '%a*%S' "${0%/*}") - 30000000 )) "$0""#;
+    assert!(
+        Command::new("sh")
+            .args(["-c", fill, &filler])
+            .status()
+            .unwrap()
+            .success()
+    );
+    assert_rule_fails("disks", "Node 1 has a full disk", &cluster).await;
+    assert_fires("HoldfastStoringRefused", &before, &cluster).await;
+    assert_fires("HoldfastDiskFilling", &before, &cluster).await;
+}
