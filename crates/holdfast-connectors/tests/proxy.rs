@@ -57,14 +57,18 @@ async fn serve(mut stream: TcpStream, acceptor: TlsAcceptor) {
 
 /// Returns the URL of the proxy, and the certificate of `service.test`.
 async fn start() -> (String, String) {
-    let made = rcgen::generate_simple_self_signed(["service.test".to_owned()]).unwrap();
-    let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
+    // With the CA flag, as `openssl req -x509` makes it.
+    let mut params = rcgen::CertificateParams::new(["service.test".to_owned()]).unwrap();
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let key = rcgen::KeyPair::generate().unwrap();
+    let cert = params.self_signed(&key).unwrap();
+    let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()
-        .with_single_cert(vec![made.cert.der().clone()], key);
+        .with_single_cert(vec![cert.der().clone()], key);
     let acceptor = TlsAcceptor::from(Arc::new(config.unwrap()));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -73,7 +77,7 @@ async fn start() -> (String, String) {
             tokio::spawn(serve(stream, acceptor.clone()));
         }
     });
-    (url, made.cert.pem())
+    (url, cert.pem())
 }
 
 fn body(answer: Result<Response, Error>) -> String {

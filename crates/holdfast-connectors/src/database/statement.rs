@@ -123,6 +123,25 @@ fn split_entry(entry: &str, dialect: Dialect) -> Vec<Statement> {
     statements
 }
 
+/// The word in `{{word}}` at the start of a text, and what follows. Other braces, as in the array `{{1,2},{3,4}}`, are text.
+/// An unknown word is not: `{{pasword}}` must never become a password.
+fn placeholder(text: &str) -> Option<(&str, &str)> {
+    let inner = text.strip_prefix("{{")?;
+    let (name, after) = inner.split_at(inner.find(['{', '}', ',', '"', '\''])?);
+    let is_word = name.contains(char::is_alphabetic);
+    Some((name.trim(), after.strip_prefix("}}").filter(|_| is_word)?))
+}
+
+/// Whether one of a role's statements has a placeholder for which there is no value.
+#[must_use]
+pub fn has_unknown_placeholder(written: &[String]) -> bool {
+    decode(written).iter().any(|text| {
+        (text.match_indices('{'))
+            .filter_map(|(at, _)| placeholder(&text[at..]))
+            .any(|(name, _)| !["name", "username", "password", "expiration"].contains(&name))
+    })
+}
+
 /// Replaces `{{name}}`, `{{username}}`, `{{password}}` and `{{expiration}}`, except in comments.
 pub(super) fn render(
     text: &str,
@@ -130,16 +149,10 @@ pub(super) fn render(
     values: Values<'_>,
 ) -> Result<Zeroizing<String>, Error> {
     let mut scan = Scan::new(dialect, text.len() + 1024);
-    // Searching for the end of each `{{` that has none would take quadratic time.
-    let unclosed_bytes = text.len() - text.rfind("}}").unwrap_or(0);
     let mut rest = text;
     while let Some(next) = rest.chars().next() {
-        if let Some(after) = rest.strip_prefix("{{")
-            && !scan.is_in_comment()
-            && rest.len() > unclosed_bytes
-            && let Some((placeholder, after)) = after.split_once("}}")
-        {
-            scan.insert(placeholder.trim(), after, values)?;
+        if let Some((name, after)) = placeholder(rest).filter(|_| !scan.is_in_comment()) {
+            scan.insert(name, after, values)?;
             rest = after;
             continue;
         }
@@ -443,6 +456,8 @@ mod tests {
             (MySql, "`{{name}}`", "a`\\", Some("`a``\\`")),
             (MySql, "1--'{{name}}'", "'", Some("1--''''")),
             (PostgreSql, "'{{other}}'", "a", None),
+            (PostgreSql, "'{{1,2},{3}}'", "a", Some("'{{1,2},{3}}'")),
+            (PostgreSql, "'{{1}}{{{name}}}'", "a", Some("'{{1}}{a}'")),
         ] {
             assert_eq!(insert(text, dialect, value).as_deref(), expected, "{text}");
         }

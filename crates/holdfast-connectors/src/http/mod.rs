@@ -17,6 +17,7 @@ mod retry;
 
 use crate::gate;
 use crate::outbound::{self, Filter, HostPort, Proxy};
+use crate::tls::{self, Verify};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use data_encoding::HEXLOWER;
@@ -491,17 +492,8 @@ fn headers(given: &[(HeaderName, Zeroizing<String>)]) -> Result<HeaderMap, Error
 /// Whether a text contains only valid PEM certificates, at least one.
 #[must_use]
 pub fn is_ca_pem(text: &str) -> bool {
-    authorities(text).is_ok()
-}
-
-fn authorities(pem: &str) -> Result<Vec<reqwest::Certificate>, Error> {
-    let found =
-        reqwest::Certificate::from_pem_bundle(holdfast_keys::pem_normalized(pem).as_bytes());
-    let found = found.map_err(|_| Error::Authority)?;
-    if found.is_empty() {
-        return Err(Error::Authority);
-    }
-    Ok(found)
+    reqwest::Certificate::from_pem_bundle(holdfast_keys::pem_normalized(text).as_bytes())
+        .is_ok_and(|found| !found.is_empty())
 }
 
 /// Each pool closes when its running requests have ended.
@@ -525,8 +517,7 @@ fn client(settings: Settings, host: &str) -> Result<reqwest::Client, Error> {
 }
 
 fn build(settings: &Settings, host: &str) -> Result<reqwest::Client, Error> {
-    // Fails only when a provider is already installed, which is then used.
-    drop(rustls::crypto::aws_lc_rs::default_provider().install_default());
+    tls::install_provider();
     let mut builder = reqwest::Client::builder()
         .tls_backend_rustls()
         .tls_version_min(reqwest::tls::Version::TLS_1_2)
@@ -545,7 +536,13 @@ fn build(settings: &Settings, host: &str) -> Result<reqwest::Client, Error> {
         builder = builder.http1_only();
     }
     if !settings.ca_pem.is_empty() {
-        builder = builder.tls_certs_only(authorities(&settings.ca_pem)?);
+        let mut tls = tls::client(&settings.ca_pem, "", rustls::DEFAULT_VERSIONS, Verify::Full)
+            .filter(|_| is_ca_pem(&settings.ca_pem))
+            .ok_or(Error::Authority)?;
+        tls.alpn_protocols
+            .extend((!settings.http1_only).then(|| b"h2".to_vec()));
+        tls.alpn_protocols.push(b"http/1.1".to_vec());
+        builder = builder.tls_backend_preconfigured(tls);
     }
     builder
         .build()

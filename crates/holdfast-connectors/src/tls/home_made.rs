@@ -14,7 +14,7 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::x509::X509Version;
 
-/// Maximum number of CA certificates that a database or LDAP server may send with a certificate that
+/// Maximum number of CA certificates that another server may send with a certificate that
 /// has X.509 version 1, the CA flag, or no subject alternative name.
 const INTERMEDIATES_MAX: usize = 4;
 

@@ -1,4 +1,4 @@
-//! TLS of connections to directories and databases.
+//! TLS of connections to directories and databases, and of HTTPS with configured CA certificates.
 
 mod home_made;
 
