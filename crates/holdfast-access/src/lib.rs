@@ -9,6 +9,7 @@
 //! 3. The leader calls [`expire_token`] for every token that the expiry index names as due.
 
 mod acl;
+pub mod create_update;
 #[cfg(test)]
 mod fixture;
 mod policy;
@@ -66,7 +67,7 @@ pub fn revoke_namespace_tokens(txn: &mut Txn, namespace: NamespaceId) -> Result<
 
 /// Reading and writing policies in a transaction.
 pub mod policies {
-    pub use crate::policy::{PolicyVersion, StoredPolicy, delete, expire, list, load, store};
+    pub use crate::policy::{PolicyVersion, StoredPolicy, delete, expire, list, load, page, store};
 }
 
 /// Password policies: generating passwords for other systems.

@@ -264,6 +264,21 @@ pub fn all_below(txn: &mut Txn, id: NamespaceId) -> Result<Vec<NamespaceId>, Txn
     Ok(ids.filter(|found| *found != id).collect())
 }
 
+/// All namespaces, beginning with the root namespace. The commit does not verify these reads.
+///
+/// # Errors
+/// As [`at`].
+pub fn with_root(txn: &mut Txn) -> Result<Vec<Namespace>, TxnError> {
+    let found = txn.read_below::<Namespace>(
+        &path_name(""),
+        &mut Vec::new(),
+        usize::MAX,
+        ScanGuard::PointInTime,
+    )?;
+    let below = found.into_iter().map(|(_, namespace)| namespace);
+    Ok(std::iter::once(Namespace::root()).chain(below).collect())
+}
+
 /// The namespaces directly below a path, by name.
 ///
 /// # Errors

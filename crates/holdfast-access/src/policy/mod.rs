@@ -26,7 +26,7 @@ pub use lint::{Finding, KV2_ROUTES, lint, lint_kv2};
 pub use lists::labelled_lists;
 pub use name::PolicyName;
 pub use pattern::{Pattern, PatternError};
-pub use store::{PolicyVersion, StoredPolicy, delete, expire, list, load, store};
+pub use store::{PolicyVersion, StoredPolicy, delete, expire, list, load, page, store};
 
 pub(crate) use builtin::WRAPPING_RULES;
 pub(crate) use constraints::Constraints;

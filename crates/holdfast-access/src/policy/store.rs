@@ -205,6 +205,19 @@ pub fn list(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<String>, TxnErr
     Ok(names)
 }
 
+/// The next stored policies after a cursor, in arbitrary order; none at the end. The commit does not verify these reads.
+///
+/// # Errors
+/// As [`load`].
+pub fn page(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    cursor: &mut Vec<u8>,
+) -> Result<Vec<(String, StoredPolicy)>, TxnError> {
+    let all = Name::new(namespace, Class::Policy);
+    txn.read_below(&all, cursor, 16, ScanGuard::PointInTime)
+}
+
 /// Writes the initial `default` policy.
 ///
 /// # Errors
