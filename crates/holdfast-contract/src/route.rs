@@ -70,6 +70,8 @@ pub struct Route {
     pub guard: Guard,
     /// Distinguishes `create` from `update`. Without it, writes require `update`.
     pub exists: Option<Existence>,
+    /// If set, [`Self::exists`] applies only while the cluster setting `vault_create_update` has this value.
+    pub exists_if_as_vault: Option<bool>,
     /// What a write does to an object that exists.
     pub rewrite: Rewrite,
     /// The supported operations.
@@ -98,6 +100,7 @@ impl Route {
             body: Body::Declared,
             guard: Guard::Token,
             exists: None,
+            exists_if_as_vault: None,
             rewrite: Rewrite::Replaces,
             methods,
             ignores_namespace: false,
@@ -116,6 +119,20 @@ impl Route {
     #[must_use]
     pub const fn exists(mut self, exists: Existence) -> Self {
         self.exists = Some(exists);
+        self
+    }
+
+    /// Like [`Self::exists`], but a cluster without `vault_create_update` requires `update` for every write.
+    #[must_use]
+    pub const fn vault_requires_create(mut self, exists: Existence) -> Self {
+        self.exists_if_as_vault = Some(true);
+        self.exists(exists)
+    }
+
+    /// Every write requires `update`. Only a cluster without `vault_create_update` uses [`Self::exists`].
+    #[must_use]
+    pub const fn vault_requires_update(mut self) -> Self {
+        self.exists_if_as_vault = Some(false);
         self
     }
 

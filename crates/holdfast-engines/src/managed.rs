@@ -95,6 +95,7 @@ pub static MANAGED_KEYS: &[Route] = &[
             Method::delete(delete),
         ],
     )
+    .vault_requires_create(exists)
     .guard(Guard::Sudo),
     Route::new(
         "managed-keys/pkcs11/{name}/test/sign",
@@ -102,6 +103,7 @@ pub static MANAGED_KEYS: &[Route] = &[
         &[NAME],
         &[Method::query(test)],
     )
+    .vault_requires_create(exists)
     .guard(Guard::Sudo),
 ];
 
@@ -130,6 +132,11 @@ fn records() -> Name {
     Name::new(NamespaceId::ROOT, Class::Engine)
         .with(mounts::SYSTEM.to_string())
         .with("managed-key")
+}
+
+fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
+    ctx.require_root_namespace()?;
+    Ok(ctx.txn.contains(&records().with(call.param("name")))?)
 }
 
 /// The managed key with this name, if the mount may use it.

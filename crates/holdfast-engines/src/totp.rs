@@ -73,7 +73,8 @@ static ROUTES: &[Route] = &[
                 "Width of the QR code in pixels; 200 by default, 0 for none.",
             ),
         ],
-    ).creates_only(),
+    )
+    .vault_requires_update().creates_only(),
     Route::new(
         "code/{name}",
         "Generates the current code, or validates a code.",

@@ -198,4 +198,7 @@ impl FormatGate {
 
     /// The deletion of a record can be blind.
     pub const BLIND_DELETES: Self = Self::since(12);
+
+    /// All nodes follow the cluster setting `vault_create_update`.
+    pub const VAULT_CREATE_UPDATE: Self = Self::since(13);
 }

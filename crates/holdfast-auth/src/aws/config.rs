@@ -101,7 +101,8 @@ pub(super) static ROUTES: &[Route] = &[
             Method::write(write_client),
             Method::delete(delete_client),
         ],
-    ),
+    )
+    .vault_requires_create(|ctx, _| Ok(!Config::load(ctx)?.no_client)),
     Route::new(
         "config/identity",
         "The name of entity aliases and the metadata of tokens.",

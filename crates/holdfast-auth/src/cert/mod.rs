@@ -103,6 +103,7 @@ static ROUTES: &[Route] = &[
             Method::delete(delete),
         ],
     )
+    .vault_requires_update()
     .merges()
     .exists(exists),
     Route::new("crls", "Lists the CRLs.", &[], &[Method::list(list_crls)]),

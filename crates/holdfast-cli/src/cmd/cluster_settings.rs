@@ -50,6 +50,9 @@ pub(crate) struct SettingsArgs {
     /// Regions whose nodes hold read leases.
     #[arg(long, value_name = "REGION", value_delimiter = ',')]
     read_lease_regions: Option<Vec<String>>,
+    /// Whether writes need the same one of `create` and `update` as in Vault. Run `operator check` first.
+    #[arg(long, value_name = "BOOL")]
+    vault_create_update: Option<bool>,
     /// Settings to remove, such as `tls_names`.
     #[arg(long, value_name = "SETTING", value_delimiter = ',')]
     unset: Option<Vec<String>>,

@@ -71,7 +71,8 @@ static ROUTES: &[Route] = &[
         "The root credentials for AWS.",
         root::FIELDS,
         &[Method::read(root::read), Method::write(root::write)],
-    ),
+    )
+    .vault_requires_create(|ctx, _| root::ROOT.exists(ctx)),
     Route::new(
         "config/rotate-root",
         "Rotates the root access key. The new one cannot be read. The IAM user must have no other access key.",
@@ -96,6 +97,7 @@ static ROUTES: &[Route] = &[
         "A role for dynamic credentials.",
         &role::FIELDS,
     )
+    .vault_requires_update()
     .merges(),
     Route::new(
         "creds/{name}",
@@ -114,7 +116,8 @@ static ROUTES: &[Route] = &[
         "static-roles/{name}",
         "A static role: an existing IAM user whose access key is rotated on creation and on a schedule.",
         static_role::FIELDS,
-    ),
+    )
+    .vault_requires_update(),
     Route::new(
         "static-creds/{name}",
         "Reads the current access key of a static role.",

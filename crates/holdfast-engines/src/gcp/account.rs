@@ -114,6 +114,11 @@ pub(super) fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal
     Ok(found.is_some_and(|account| !account.is_new))
 }
 
+/// Also while it is being created or deleted, so that `create` alone never allows using it.
+pub(super) fn is_stored(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
+    all(call).contains(ctx, call.param("name"))
+}
+
 pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     all(call).list(ctx, call)
 }

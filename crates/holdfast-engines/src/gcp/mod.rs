@@ -79,6 +79,7 @@ static ROUTES: &[Route] = &[
             Method::delete(config::delete),
         ],
     )
+    .vault_requires_update()
     .exists(|ctx, _| config::CONFIG.exists(ctx)),
     Route::new(
         "config/rotate-root",
@@ -105,7 +106,8 @@ static ROUTES: &[Route] = &[
         "Deletes the key of an account that was migrated from Vault, if the mount can impersonate the account. Other accounts have no such key.",
         &[NAME],
         &[Method::write(token_key::rotate)],
-    ),
+    )
+    .vault_requires_create(account::is_stored),
     list("impersonated-accounts"),
     list("impersonated-account"),
     account(
@@ -142,25 +144,31 @@ static ROUTES: &[Route] = &[
         "Replaces the service account, which revokes all keys and tokens of the old one.",
         &[roleset::NAME],
         &[Method::write(roleset::rotate)],
-    ),
+    )
+    .vault_requires_create(roleset::is_stored),
     Route::new(
         "roleset/{name}/rotate-key",
         "Deletes the key of an account that was migrated from Vault, if the mount can impersonate the account. Other accounts have no such key.",
         &[roleset::NAME],
         &[Method::write(token_key::rotate)],
-    ),
+    )
+    .vault_requires_create(roleset::is_stored),
     Route::new(
         "roleset/{name}/token",
         "Gets an access token of the account. It cannot be revoked.",
         &[roleset::NAME],
         &issue(roleset::token),
-    ),
+    )
+    .vault_requires_create(roleset::is_stored),
     Route::new(
         "roleset/{name}/key",
         "Generates a service account key with a lease. The organization must allow key uploads.",
         &key::FIELDS,
         &issue(roleset::credentials),
-    ),
-    Route::new("token/{name}", "Deprecated: the same as `roleset/{name}/token`.", &[roleset::NAME], &issue(roleset::token)),
-    Route::new("key/{name}", "Deprecated: the same as `roleset/{name}/key`.", &key::FIELDS, &issue(roleset::credentials)),
+    )
+    .vault_requires_create(roleset::is_stored),
+    Route::new("token/{name}", "Deprecated: the same as `roleset/{name}/token`.", &[roleset::NAME], &issue(roleset::token))
+    .vault_requires_create(roleset::is_stored),
+    Route::new("key/{name}", "Deprecated: the same as `roleset/{name}/key`.", &key::FIELDS, &issue(roleset::credentials))
+    .vault_requires_create(roleset::is_stored),
 ];

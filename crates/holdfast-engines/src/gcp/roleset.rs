@@ -111,6 +111,11 @@ pub(super) fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal
     Ok(found.is_some_and(|roleset| roleset.current.is_some()))
 }
 
+/// Also while it is being created or deleted, so that `create` alone never allows using it.
+pub(super) fn is_stored(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
+    ALL.contains(ctx, call.param("name"))
+}
+
 pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     ALL.list_visible(ctx, call, |roleset| !roleset.deleted)
 }

@@ -32,6 +32,7 @@ pub(super) static ROUTES: &[Route] = &[
             Method::delete(Role::delete),
         ],
     )
+    .vault_requires_update()
     .exists(Role::exists),
 ];
 

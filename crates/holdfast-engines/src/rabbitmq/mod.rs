@@ -83,7 +83,8 @@ static ROUTES: &[Route] = &[
                 "Permissions for routing keys by virtual host and exchange, such as `{\"/\": {\"amq.topic\": {\"write\": \".*\", \"read\": \".*\"}}}`.",
             ),
         ],
-    ),
+    )
+    .vault_requires_update(),
     Route::new(
         "creds/{name}",
         "Generates dynamic credentials.",

@@ -35,7 +35,8 @@ pub(super) static ROUTES: &[Route] = &[
         "roles/{name}",
         "A role: which certificates or one-time passwords may be requested.",
         FIELDS,
-    ),
+    )
+    .vault_requires_update(),
 ];
 
 const DYNAMIC: &str = "Only the former key type `dynamic` used it.";

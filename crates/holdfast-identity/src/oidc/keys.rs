@@ -71,6 +71,7 @@ pub(crate) static ROUTES: &[Route] = &[
             Method::delete(delete),
         ],
     )
+    .vault_requires_create(settings::exists::<NamedKey>)
     .merges(),
     Route::new(
         "oidc/key/{name}/rotate",

@@ -43,7 +43,8 @@ pub(crate) static ROUTES: &[Route] = &[
             Method::write(write_assignment),
             Method::delete(delete_assignment),
         ],
-    ).merges(),
+    )
+    .vault_requires_create(settings::exists::<Assignment>).merges(),
     Route::new(
         "oidc/scope",
         "Lists the scopes.",
@@ -63,7 +64,8 @@ pub(crate) static ROUTES: &[Route] = &[
             Method::write(write_scope),
             Method::delete(delete_scope),
         ],
-    ).merges(),
+    )
+    .vault_requires_create(settings::exists::<Scope>).merges(),
     Route::new(
         "oidc/client",
         "Lists the clients.",
@@ -111,7 +113,8 @@ pub(crate) static ROUTES: &[Route] = &[
             Method::write(write_client),
             Method::delete(delete_client),
         ],
-    ).merges(),
+    )
+    .vault_requires_create(settings::exists::<Client>).merges(),
     Route::new(
         "oidc/provider",
         "Lists the providers.",
@@ -152,7 +155,8 @@ pub(crate) static ROUTES: &[Route] = &[
             Method::write(write_provider),
             Method::delete(settings::delete::<Provider>),
         ],
-    ).merges(),
+    )
+    .vault_requires_create(settings::exists::<Provider>).merges(),
 ];
 
 #[derive(Clone, Default, Serialize, Deserialize)]

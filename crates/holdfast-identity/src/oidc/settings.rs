@@ -113,6 +113,11 @@ pub(crate) fn check_known<T: Setting>(
     Ok(())
 }
 
+pub(crate) fn exists<T: Setting>(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
+    let name = call.param("name");
+    Ok(T::BUILTIN == Some(name) || load::<T>(ctx, name)?.is_some())
+}
+
 pub(crate) fn read<T: Setting>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let found = load::<T>(ctx, call.param("name"))?;
     Ok(Reply::data(found.ok_or(Refusal::NotFound)?.show(false)))

@@ -61,6 +61,7 @@ pub(crate) static ROUTES: &[Route] = &[
             Method::delete(settings::delete::<Role>),
         ],
     )
+    .vault_requires_create(settings::exists::<Role>)
     .merges(),
     Route::new(
         "oidc/token/{name}",

@@ -2,6 +2,7 @@
 
 pub(crate) mod bootstrap;
 mod contention;
+pub(crate) mod create_update;
 pub(crate) mod fair_queue;
 pub mod index;
 pub(crate) mod load;

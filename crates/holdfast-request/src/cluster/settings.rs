@@ -3,10 +3,10 @@
 //! - The settings are an encrypted record, because a host without keys can write system rows. Each node keeps a copy of
 //!   what it last read, for the time in which it is sealed.
 //! - They describe the network around the running cluster, so those in a snapshot are never used. After a restore, the
-//!   nodes put their copies back.
+//!   nodes put their copies back. `base/create_update.rs` has the exception.
 
 use super::members::check_tls_names;
-use crate::base::Base;
+use crate::base::{Base, create_update};
 use holdfast_barrier::{FormatGate, Name, Stored, Txn, TxnError};
 use holdfast_connectors::outbound::Network;
 use holdfast_contract::{
@@ -48,6 +48,7 @@ pub(crate) static ROUTES: &[Route] = &[Route::new(
         field("read_leases", FieldKind::Boolean, "Answer linearizable reads locally, under read leases."),
         field("read_lease_holders", FieldKind::IntegerList, "IDs of the nodes that hold read leases. Without IDs and regions, all do."),
         field("read_lease_regions", FieldKind::TextList, "Regions whose nodes hold read leases."),
+        field(create_update::SETTING, FieldKind::Boolean, "Require the same one of `create` and `update` as Vault. `sys/migration` lists the policies that turning it on affects."),
         field("unset", FieldKind::TextList, "Names of settings to remove, so that each node's configuration file decides."),
     ],
     &[Method::read(read), Method::write(write)],
@@ -130,7 +131,7 @@ impl ClusterSettings {
         let mut changes: Vec<(&str, _)> =
             given.map(|(name, value)| (name, value.to_json())).collect();
         for name in fields.texts("unset").unwrap_or_default() {
-            let text = "must name settings such as tls_names or read_leases, other than display_name, that this request does not set";
+            let text = "must name settings such as tls_names or read_leases, other than display_name and vault_create_update, that this request does not set";
             let default = defaults.get(name).filter(|_| !fields.has(name));
             changes.push((
                 name,
@@ -304,19 +305,25 @@ pub(crate) fn display_name(fields: &Fields) -> Result<Option<&str>, Refusal> {
     Err(Refusal::field("display_name", &text))
 }
 
-fn shown(settings: &ClusterSettings, display_name: &str) -> Reply {
+fn shown(settings: &ClusterSettings, display_name: &str, as_vault: bool) -> Reply {
     let mut shown = json!(settings);
     // Clients write back what they have read, and a list that is null would then be set to an empty one.
     if let Some(all) = shown.as_object_mut() {
         all.retain(|_, value| !value.is_null());
     }
     shown["display_name"] = display_name.into();
+    shown[create_update::SETTING] = as_vault.into();
     Reply::json(shown)
 }
 
 fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
-    Ok(shown(&current(ctx.txn)?.settings, &ctx.txn.display_name()?))
+    let as_vault = create_update::is_as_vault(ctx.txn)?;
+    Ok(shown(
+        &current(ctx.txn)?.settings,
+        &ctx.txn.display_name()?,
+        as_vault,
+    ))
 }
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -331,12 +338,16 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         let cluster = super::members::authority::cluster_name(ctx.txn)?;
         check_tls_names(names, &cluster).map_err(|why| Refusal::field("tls_names", &why))?;
     }
+    if let Some(as_vault) = call.fields.boolean(create_update::SETTING) {
+        create_update::set(ctx.txn, as_vault)?;
+    }
+    let as_vault = create_update::is_as_vault(ctx.txn)?;
     let reply = match display_name(&call.fields)? {
         Some(name) => {
             ctx.txn.set_display_name(name)?;
-            shown(&revision.settings, name)
+            shown(&revision.settings, name, as_vault)
         }
-        None => shown(&revision.settings, &ctx.txn.display_name()?),
+        None => shown(&revision.settings, &ctx.txn.display_name()?, as_vault),
     };
     store(ctx.txn, revision, false)?;
     Ok(reply)

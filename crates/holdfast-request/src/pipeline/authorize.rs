@@ -1,6 +1,8 @@
 //! Checks a request against the caller's ACL policies.
 
+use crate::base::create_update;
 use crate::base::request::takes_directory;
+use holdfast_access::Capability::{Create, Update};
 use holdfast_access::{Acl, Capability, ControlGroup, Inputs, Missing};
 use holdfast_audit::PolicyResult;
 use holdfast_barrier::Barrier;
@@ -8,6 +10,8 @@ use holdfast_contract::{Call, Context, Guard, Matched, Operation, Refusal};
 use holdfast_types::CanonPath;
 
 const READ_PARAMETERS: &str = "allowed_parameters, denied_parameters or required_parameters of the policy's rule for this path do not allow the query of this read";
+const NEEDS_CREATE: &str = "a first write to this path needs `create`; whether it needs `create` or `update` depends on the cluster setting vault_create_update";
+const NEEDS_UPDATE: &str = "every write to this path needs `update`; whether the first needs `create` or `update` depends on the cluster setting vault_create_update";
 
 /// Checks the caller's policies on the normalized path that the handler uses. Returns
 /// the approvals that the request needs, and fills in `audited`.
@@ -29,8 +33,12 @@ pub(super) fn authorize(
     if !matched.route.guard.needs_policy() || acl.is_root() && audited.is_none() {
         return Ok(ControlGroup::default());
     }
+    let is_checked = match (call.operation, matched.route.exists_if_as_vault) {
+        (Operation::Write, Some(value)) => Some(create_update::is_as_vault(ctx.txn)? == value),
+        _ => None,
+    };
     let exists = match (call.operation, matched.route.exists) {
-        (Operation::Write, Some(exists)) => exists(ctx, call),
+        (Operation::Write, Some(exists)) if is_checked != Some(false) => exists(ctx, call),
         _ => Ok(true),
     };
     if let Some(result) = &mut audited {
@@ -64,9 +72,15 @@ pub(super) fn authorize(
             }
         })
     };
+    // The advice tells nothing about the record that the refusal itself does not.
+    let advising = |needed, other, advice| {
+        permit(&[needed]).or_else(|_| permit(&[other]).and(Err(Refusal::DeniedWith(advice))))
+    };
     let (used, explanation) = match exists {
+        Ok(true) if is_checked == Some(false) => advising(Update, Create, NEEDS_UPDATE)?,
+        Ok(false) if is_checked == Some(true) => advising(Create, Update, NEEDS_CREATE)?,
         Ok(true) => permit(&capabilities(call.operation)[..1])?,
-        Ok(false) => permit(&[Capability::Create])?,
+        Ok(false) => permit(&[Create])?,
         Err(Refusal::Txn(fault)) => return Err(fault.into()),
         // The path is invalid. Only callers who may write there learn why.
         Err(refusal) => {
@@ -99,6 +113,6 @@ pub(super) const fn capabilities(operation: Operation) -> &'static [Capability] 
         Operation::Scan => &[Capability::Scan],
         Operation::Patch => &[Capability::Patch],
         Operation::Delete => &[Capability::Delete],
-        Operation::Write => &[Capability::Update, Capability::Create],
+        Operation::Write => &[Update, Create],
     }
 }

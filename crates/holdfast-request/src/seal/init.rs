@@ -7,6 +7,7 @@ use super::holders::naming::{NEEDS_FORMAT, NewHolders};
 use super::recipients::{self, ShownShares};
 use crate::base::Base;
 use crate::base::bootstrap;
+use crate::base::create_update;
 use crate::cluster::settings::display_name;
 use crate::cluster::status::CLUSTER_ACTION_TIME;
 use holdfast_barrier::{
@@ -47,6 +48,9 @@ pub(crate) async fn initialize(base: &Base, fields: &Fields) -> Result<Reply, Re
     base.barrier
         .initialize_for(&options, CLUSTER_ACTION_TIME, |txn, shares| {
             bootstrap::write(txn, NamespaceId::ROOT, &base.kinds)?;
+            if txn.supports(FormatGate::VAULT_CREATE_UPDATE)? {
+                create_update::set(txn, true)?;
+            }
             root_token = holdfast_access::create_root_token(txn)?;
             if !named.0.is_empty() && !txn.supports(FormatGate::KEY_HOLDERS)? {
                 return Err(InitError::Options("holders", NEEDS_FORMAT));

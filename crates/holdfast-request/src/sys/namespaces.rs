@@ -66,6 +66,7 @@ pub(crate) static ROUTES: &[Route] = &[
             Method::delete(delete),
         ],
     )
+    .vault_requires_update()
     .exists(exists),
     Route::new(
         "internal/ui/namespaces",

@@ -52,8 +52,11 @@ fn describe_route(path: &str, route: &Route) -> String {
     };
     let summary = cell(route.summary);
     let mut text = format!("## `{path}`\n\n{summary}\n\nMethods: {methods}. Access: {access}.");
-    if route.exists.is_some() {
+    if route.exists.is_some() && route.exists_if_as_vault != Some(false) {
         text += " Creating requires the `create` capability.";
+    }
+    if route.exists_if_as_vault.is_some() {
+        text += " The capability of a first write depends on [`vault_create_update`](../../guides/policies.md#create-and-update).";
     }
     if route.body == Body::Payload {
         text += " The body can have arbitrary keys.";

@@ -11,6 +11,7 @@ mod ledger;
 mod operator;
 mod target;
 
+use crate::base::create_update;
 use crate::base::migration::{self, Migration};
 use crate::base::suspension::{self, LastRun};
 use holdfast_barrier::{FormatGate, Name, ScanGuard, TxnError};
@@ -66,7 +67,7 @@ const IMPORT_FIELDS: [Field; 7] = [
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "migration",
-        "Shows whether a migration from Vault or OpenBao is unfinished.",
+        "Shows whether a migration from Vault or OpenBao is unfinished, and which policies the cluster setting `vault_create_update` would affect.",
         &[],
         &[Method::read(status)],
     )
@@ -209,6 +210,7 @@ fn status(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         shown["last_run"] = run.outcome.into();
         shown["suspended"] = run.suspended.into();
     }
+    shown["create_update"] = json!(create_update::status(ctx.txn, ctx.kinds)?);
     Ok(Reply::json(shown))
 }
 

@@ -55,14 +55,17 @@ pub(crate) fn document(kinds: &Kinds, fields: &Fields) -> Json {
     })
 }
 
-/// What `holdfast migrate replay` needs to route a request: the pattern, the guard, the operations, and the parameters that
-/// ignore case.
+/// What `holdfast migrate replay` needs to route a request: the pattern, the guard, the operations, the parameters that
+/// ignore case, and after `!` the refused fields.
 fn routing_line(route: &Route) -> String {
     let is_name = |field: &&Field| field.place == Place::Path && field.kind == FieldKind::Name;
     let mut words = vec![route.pattern.to_owned(), format!("{:?}", route.guard)];
     words.extend(route.methods.iter().map(|it| format!("{:?}", it.operation)));
     let names = route.fields.iter().filter(is_name);
     words.extend(names.map(|field| field.name.to_owned()));
+    let is_refused = |field: &&Field| matches!(field.support, Support::Refused { .. });
+    let refused = route.fields.iter().filter(is_refused);
+    words.extend(refused.map(|field| format!("!{}", field.name)));
     words.join(" ")
 }
 
