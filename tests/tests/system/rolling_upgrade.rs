@@ -111,18 +111,6 @@ async fn previous_release_reads_what_an_upgraded_node_stores() {
     upgrade_under_load(Stored::ThroughTheFirstNewNode, "lan").await;
 }
 
-#[test]
-fn no_format_is_newer_than_the_previous_release() {
-    let version = std::process::Command::new(binary())
-        .arg("--version")
-        .output();
-    let version = String::from_utf8(version.unwrap().stdout).unwrap();
-    assert!(
-        version.contains(&format!("data format {RELEASE_FORMAT})")),
-        "let `upgrade_under_load` check that the new format is refused until the last node is upgraded"
-    );
-}
-
 /// Mounts `load/`, and returns a token that may use nothing else.
 async fn token_for_load(root: &Http) -> String {
     let kv = json!({ "type": "kv-v2" });
@@ -177,7 +165,22 @@ async fn upgrade_under_load(stored: Stored, timing: &str) {
     .await;
     writers[last - 1].makes_progress().await;
 
+    let root = cluster.root(first);
+    let switch = || {
+        root.post(
+            "sys/cluster/settings",
+            json!({ "vault_create_update": true }),
+        )
+    };
+    assert!(switch().await.text.contains("upgrade"));
     upgrade(&mut cluster, last, &writers).await;
+    let status = async || root.get("sys/migration").await.body["data"]["create_update"].take();
+    eventually("the new format", async || {
+        status().await["can_switch"] == true
+    })
+    .await;
+    assert_eq!(status().await["as_vault"], false);
+    switch().await.expect(200);
     writers[0].makes_progress().await;
     stop.store(true, Ordering::Relaxed);
     for writer in writers {

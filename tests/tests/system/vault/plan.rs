@@ -133,7 +133,7 @@ impl Plan {
     }
 
     /// The path of a route. `last` replaces a final parameter for which no line has a value.
-    fn path(&self, route: &Route, last: &str) -> String {
+    pub(super) fn path(&self, route: &Route, last: &str) -> String {
         let count = route.pattern.split('/').count();
         let segments = route.pattern.split('/').enumerate().map(|(at, segment)| {
             let Some(name) = segment

@@ -178,3 +178,75 @@ async fn routes_that_vault_has_too_answer_as_vault_does() {
         assert!(compared > 350 && accepted > 1000, "only {summary}");
     }
 }
+
+/// Routes that would end the test, that need no policy on one server, or that only seem to be shared.
+const NO_CAPABILITY: &str = "sys/seal|sys/step-down|sys/rekey*|sys/generate-root*|sys/storage/raft/*|auth/token/revoke-self|\
+    sys/control-group/*|sys/wrapping/*wrap|identity/alias/id/*|identity/mfa/method/duo*|identity/mfa/method/okta*|\
+    identity/mfa/method/pingid*|sys/plugins/catalog/{name}";
+
+/// Whether a write is denied to a token that has only `update`, and to one that has only `create`.
+async fn denials(tokens: &[Http], path: &str) -> Vec<bool> {
+    let mut denied = Vec::new();
+    for token in tokens {
+        // Generating RSA keys would take seconds.
+        let invalid = json!({ "key_type": "none", "algorithm": "none" });
+        denied.push(token.post(path, invalid).await.status == 403);
+    }
+    denied
+}
+
+#[tokio::test]
+async fn writes_need_the_capability_that_they_need_in_vault() {
+    let Some(programs) = client_program("HOLDFAST_VAULT").filter(|_| is_isolated()) else {
+        return;
+    };
+    let (vault, cluster) = tokio::join!(Vault::start(&programs), Cluster::ready_for_load(1));
+    let plan = Plan::parse(include_str!("requests.txt"));
+    let mut sides = Vec::new();
+    for root in [vault.root.clone(), cluster.root(1)] {
+        let mut tokens = Vec::new();
+        for name in ["update", "create"] {
+            let policy = format!(r#"path "*" {{ capabilities = ["{name}", "sudo"] }}"#);
+            root.post(&format!("sys/policy/{name}"), json!({ "policy": policy }))
+                .await;
+            let token = json!({ "policies": [name], "no_default_policy": true });
+            let token = root.post("auth/token/create", token).await.body;
+            tokens.push(root.with_token(token["auth"]["client_token"].as_str().unwrap()));
+        }
+        let variables = pem_variables();
+        sides.push((Side { root, variables }, tokens));
+    }
+    let (mut differing, mut compared) = (Vec::new(), 0);
+    let mut documents = Vec::new();
+    for has_records in [false, true] {
+        for (side, _) in &mut sides {
+            let mut setup: Vec<Step> = plan.mounts.iter().flat_map(|it| it.setup.clone()).collect();
+            setup.retain(|step| has_records || matches("sys/mounts/*|sys/auth/*", &step.path));
+            side.play(&setup).await;
+            if !has_records {
+                documents.push(side.root.get("sys/internal/specs/openapi").await.body);
+            }
+        }
+        let others = "sys/managed-keys/pkcs11/a identity/oidc/key/default identity/oidc/provider/default identity/oidc/assignment/allow_all";
+        let mut paths: Vec<String> = others.split(' ').map(str::to_owned).collect();
+        for route in shared_routes(&documents[0], &documents[1]) {
+            if route.has("POST") && !matches(NO_CAPABILITY, &route.pattern) {
+                paths.push(match has_records {
+                    true if !route.has("GET") && !route.pattern.contains("encrypt") => continue,
+                    true => plan.path(&route, "main"),
+                    false => route.pattern.replace(['{', '}'], &paths.len().to_string()),
+                });
+            }
+        }
+        for path in paths {
+            let ask = async |(side, tokens): &(Side, Vec<Http>)| {
+                denials(tokens, &side.expand(&path)).await
+            };
+            let (want, got) = tokio::join!(ask(&sides[0]), ask(&sides[1]));
+            compared += usize::from(want[0] != want[1]);
+            differing.extend((want != got).then(|| format!("{path}: {got:?}, not {want:?}")));
+        }
+    }
+    assert!(differing.is_empty(), "{}", differing.join("\n"));
+    assert!(compared > 350, "only {compared} writes");
+}

@@ -70,3 +70,55 @@ async fn restore_ignores_the_snapshots_settings_and_keeps_the_latest_copy() {
     let kept = follow(&later).await.settings;
     assert_eq!(kept.proxy_protocol_authorized_addrs, ["10.0.0.3/32"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn create_update_switch_lists_its_effects_and_is_restored_with_the_policies() {
+    let cluster = TestCluster::open().await;
+    assert_eq!(cluster.data(PATH).await["vault_create_update"], true);
+    let switch = |on| cluster.post(PATH, json!({ "vault_create_update": on }));
+    switch(false).await;
+    cluster.post("sys/namespaces/team", json!({})).await;
+    cluster
+        .post("team/sys/mounts/ca", json!({ "type": "pki" }))
+        .await;
+    let guarded = r#"path "ca/roles/{{identity.entity.name}}" {
+        capabilities = ["create", "update"]
+        control_group = { factor "a" { controlled_capabilities = ["create"] identity { group_names = ["a"] approvals = 1 } } }
+    }"#;
+    cluster
+        .post("team/sys/policy/guarded", json!({ "policy": guarded }))
+        .await;
+    let policy = r#"path "team/+/roles/w*" { capabilities = ["update"] }
+        path "identity/oidc/scope/*" { capabilities = ["update"] }
+        path "team/ca/issue/*" { capabilities = ["update"] }
+        path "identity/*" { capabilities = ["create", "update"] }"#;
+    let token = cluster.token_with(policy).await;
+    let status = &cluster.data("sys/migration").await["create_update"];
+    let affected = status["affected"].as_array().unwrap().iter();
+    let affected: Vec<_> = affected
+        .map(|it| [&it["namespace"], &it["route"], &it["effect"]])
+        .collect();
+    let expected = [
+        ["", "identity/oidc/scope/{name}", "narrower"],
+        ["", "team/ca/roles/{name}", "wider"],
+        ["team/", "ca/roles/{name}", "approval_bypassed"],
+    ];
+    assert_eq!(affected, expected);
+    assert_eq!(status["complete"], true);
+
+    let saved = Saved::of(&cluster).await;
+    for (on, allowed, denied) in [
+        (false, "identity/oidc/scope/a", "team/ca/roles/web"),
+        (true, "team/ca/roles/web", "identity/oidc/scope/b"),
+    ] {
+        switch(on).await;
+        cluster.node.post(&token, allowed, json!({})).await;
+        let refusal = expect_refusal(cluster.node.write(&token, denied, json!({})).await);
+        assert!(refusal.to_string().contains("vault_create_update"));
+    }
+    let root = saved.restore(&cluster).await;
+    assert_eq!(
+        &saved.node.data(&root, "sys/migration").await["create_update"],
+        status
+    );
+}
