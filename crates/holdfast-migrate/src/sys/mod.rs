@@ -100,7 +100,12 @@ fn convert_mount(mount: &Mount<'_>, rest: Rest, out: &mut Out<'_>) -> Result<(),
     }
     entry.ignore(&["table", "running_plugin_version", "mount_state"]);
     let mut lockout = config.nested("user_lockout_config")?;
-    let settings = tuning(is_auth, &mut entry, &mut config, &mut lockout)?;
+    let mut settings = tuning(is_auth, &mut entry, &mut config, &mut lockout)?;
+    // Only in Vault is it on by default.
+    if mount.kind == "approle" {
+        let disable = &mut settings["user_lockout_config"]["lockout_disable"];
+        *disable = json!(*disable == true);
+    }
     for record in [entry, config, lockout] {
         record.report_rest("", out);
     }

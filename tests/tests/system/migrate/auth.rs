@@ -148,6 +148,9 @@ async fn secret_ids_keep_working_and_never_get_uses_back() {
         return;
     };
     enable(&pair, "approle").await;
+    // The refused logins below would lock the role out, as they do in Vault.
+    let lockout = json!({ "user_lockout_config": { "lockout_disable": true } });
+    pair.write("sys/auth/approle/tune", lockout).await;
     let role =
         json!({ "role_id": "canary-role", "token_policies": "reader", "local_secret_ids": true });
     pair.write(ROLE, role).await;

@@ -1,9 +1,12 @@
 //! Finds the records that a deliberate difference from Vault affects. `vault-differences.toml` has the conditions.
 
+use super::facts::MigrationStatus;
 use super::send::Id;
 use crate::failure::Failure;
 use crate::output::plain_text;
-use holdfast_access::{Acl, Rule, parse_policy};
+use holdfast_access::create_update::{MountedRoutes, SwitchedRoute};
+use holdfast_access::{Acl, Policy, Rule, parse_policy};
+use holdfast_connectors::database::has_unknown_placeholder;
 use holdfast_contract::pattern::matches;
 use holdfast_migrate::{Item, Remark};
 use holdfast_types::CanonPath;
@@ -11,12 +14,22 @@ use serde::Deserialize;
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
 
+const FIRST_WRITES: &str = "On some routes, a first write needs `create` in Vault and `update` in this cluster, or the reverse. Upgrade all nodes, review `holdfast operator check`, and run `holdfast cluster settings --vault-create-update true`.";
+
 #[derive(Deserialize)]
 pub(super) struct Differences {
     difference: Vec<Difference>,
     /// The types of the mounts so far, by their full paths.
     #[serde(skip)]
     mounts: BTreeMap<String, String>,
+    /// Where the cluster requires another capability than Vault; `None` if it is too old to tell.
+    #[serde(skip)]
+    switched: Option<Vec<SwitchedRoute>>,
+    #[serde(skip)]
+    mounted: MountedRoutes,
+    /// They can name the mounts of namespaces that are converted later.
+    #[serde(skip)]
+    policies: Vec<(Id, Policy)>,
 }
 
 #[derive(Deserialize)]
@@ -28,17 +41,46 @@ struct Difference {
 }
 
 impl Differences {
-    pub(super) fn load() -> Result<Self, Failure> {
+    pub(super) fn load(status: &MigrationStatus) -> Result<Self, Failure> {
         let text = include_str!("../../../../../docs/reference/vault-differences.toml");
-        toml::from_str(text).map_err(|why| Failure::caused_by("invalid list of differences", &why))
+        let invalid = |why| Failure::caused_by("invalid list of differences", &why);
+        Ok(Self {
+            switched: status.create_update.as_ref().map(|it| it.routes.clone()),
+            ..toml::from_str(text).map_err(invalid)?
+        })
+    }
+
+    /// The policies that need the cluster setting `vault_create_update`. Call it after the last item.
+    pub(super) fn of_first_writes(&self) -> Vec<Remark> {
+        let is_affected = |(id, policy): &&(Id, Policy)| {
+            self.switched.is_none()
+                || !self
+                    .mounted
+                    .affecting(&id.namespace, &id.key, policy)
+                    .is_empty()
+        };
+        let affected = self.policies.iter().filter(is_affected);
+        affected
+            .map(|(id, _)| id.remark("policies", FIRST_WRITES))
+            .collect()
     }
 
     pub(super) fn affecting(&mut self, id: &Id, item: &Item) -> Vec<Remark> {
         if let Some(path) = id.described_mount() {
-            self.mounts.insert(path, plain_text(&item.data["type"]));
+            let kind = plain_text(&item.data["type"]);
+            let routes = self.switched.as_deref().unwrap_or_default();
+            let own = (&path[id.namespace.len()..], kind.as_str());
+            for (mount, kind) in [own, ("sys/", "system"), ("identity/", "identity")] {
+                self.mounted.add(routes, &id.namespace, mount, kind);
+            }
+            self.mounts.insert(path, kind);
         }
         let text = item.data["text"].as_str().filter(|_| id.import == "policy");
         let policy = text.and_then(|text| parse_policy(text).ok());
+        if self.switched.as_ref().is_none_or(|all| !all.is_empty()) {
+            self.policies
+                .extend(policy.clone().map(|it| (id.clone(), it)));
+        }
         let acl = Acl::new(Vec::from_iter(
             policy.map(|it| ("".into(), it.outline().into())),
         ));
@@ -48,6 +90,7 @@ impl Differences {
                 ("mount", _) => self.mounts.get(&id.place()).is_some_and(|it| it == pattern),
                 ("namespace", _) => !id.namespace.is_empty(),
                 ("capitals", _) => id.key.contains(char::is_uppercase),
+                ("unknown_placeholder", _) => has_unusable_statement(&item.data),
                 ("can", what) => CanonPath::parse(pattern)
                     .is_ok_and(|path| acl.capabilities(&path).contains(&what)),
                 ("rule", what) => acl.rules().any(|(_, rule)| {
@@ -69,6 +112,15 @@ impl Differences {
         };
         self.difference.iter().filter_map(remark).collect()
     }
+}
+
+fn has_unusable_statement(data: &Json) -> bool {
+    data.as_object().into_iter().flatten().any(|(name, value)| {
+        match name.ends_with("_statements") {
+            true => Vec::deserialize(value).is_ok_and(|all| has_unknown_placeholder(&all)),
+            false => has_unusable_statement(value),
+        }
+    })
 }
 
 /// Replaces each Markdown link with its text.

@@ -4,6 +4,7 @@
 //! digests with the server's ledger, before anything is written. The second one sends those that differ.
 
 mod affected;
+mod facts;
 mod fallback;
 mod open;
 mod plan;
@@ -22,6 +23,7 @@ use crate::output::{Output, one_line, plain_text, print_stderr};
 use crate::response::data_of;
 use crate::session::Session;
 use clap::{Args, Subcommand};
+use facts::MigrationStatus;
 use holdfast_client::Request;
 use holdfast_migrate::{Options, config};
 use plan::Plan;
@@ -34,6 +36,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 const STATUS: &str = "sys/migration";
+const SEAL_FIRST: &str = "Stop or seal every Vault node before clients switch: Vault would revoke the leases that they renew here, and rotate their passwords.";
 
 /// Migrate from Vault or OpenBao: secrets, keys, identities, tokens and leases.
 ///
@@ -80,7 +83,7 @@ enum Command {
     /// Checks them against the migrated mounts, policies and entities, and sends none of them.
     /// Exits with 3 if there are such requests, and otherwise with 4 if some could not be judged.
     Replay {
-        /// Audit logs in JSON, which may be compressed with gzip; `-` is standard input.
+        /// Audit logs in JSON, also from Docker, journald or Google Cloud, in UTF-16 or with gzip; `-` is standard input.
         #[arg(required = true, value_name = "AUDIT_LOG")]
         logs: Vec<PathBuf>,
     },
@@ -138,6 +141,7 @@ impl Migrate {
         let hint = "This concerns the target, Holdfast. The token needs `sudo` on sys/migration and sys/migration/*.";
         let checked = session.call(Request::get(STATUS)).await;
         let status = data_of(&checked.map_err(|failure| failure.with_hint(hint))?);
+        let status = MigrationStatus::parse(&status)?;
         let (snapshot, index) = open::snapshot(&file, self.seal.as_deref()).await?;
         let options = Options {
             root_tokens: self.root_tokens,
@@ -150,13 +154,13 @@ impl Migrate {
         });
         let mut sender = Sender::new(session, settings, Report::new(self.dry_run));
         sender.check().await?;
-        let mut plan = Plan::of(&snapshot, options, &mut sender.report)?;
+        let mut plan = Plan::of(&snapshot, options, &status, &mut sender.report)?;
         // If the token may not read Holdfast's audit devices, those of the source stay in the report.
         let devices = session.get("sys/audit").await.unwrap_or_default();
         sender.report.note_existing_devices(&devices["data"]);
         let (report, kept) = (&mut sender.report, &self.keep_policy);
         report.kept.extend(kept.iter().cloned());
-        let was_interrupted = status["last_run"] == "begun";
+        let was_interrupted = status.last_run.as_deref() == Some("begun");
         let removals = plan
             .compare(session, &snapshot, self.overwrite, was_interrupted, report)
             .await?;
@@ -171,7 +175,7 @@ impl Migrate {
         if !report.conflicts.is_empty() && !self.dry_run {
             report.stopped = true;
             // What an earlier run has moved may have these policies already.
-            if status["state"] == "running" {
+            if status.state == "running" {
                 report.suspended.insert(fallback::EVERYBODY.to_owned());
                 sender.begin().await?;
             }
@@ -218,7 +222,8 @@ async fn status(session: &Session) -> Result<ExitCode, Failure> {
     session.out.line(&match status["state"].as_str() {
         Some("running") => format!(
             "A migration from the cluster {source} began at {since}. Its last snapshot has the index {index}.\n\
-             Until `holdfast migrate finish`, its mounts rotate and revoke nothing in other systems."
+             Until `holdfast migrate finish`, its mounts rotate and revoke nothing in other systems.\n\
+             {SEAL_FIRST}"
         ),
         Some("finishing") => "The migration has ended. If `holdfast migrate finish` was interrupted, run it again.".to_owned(),
         _ => "No migration is in progress.".to_owned(),

@@ -1,6 +1,7 @@
 //! The first pass: finds the items that differ from the server's ledger, and those that the source has deleted.
 
 use super::affected::Differences;
+use super::facts::{MigrationStatus, ledger_page};
 use super::failed;
 use super::fallback::{EVERYBODY, STAND_IN};
 use super::policy_names::PolicyNames;
@@ -13,7 +14,6 @@ use crate::session::Session;
 use holdfast_client::Request;
 use holdfast_contract::normal_name;
 use holdfast_migrate::{Error, Item, Options, Remark, Sink, Snapshot};
-use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
@@ -44,40 +44,27 @@ pub(super) struct Planned {
     pub(super) refusal: Option<&'static str>,
 }
 
-/// An entry of the server's ledger.
-#[derive(Deserialize)]
-struct Known {
-    namespace: String,
-    mount: String,
-    import: String,
-    key: String,
-    label: String,
-    digest: String,
-    order: (u64, u32),
-    accessor: Option<String>,
-    /// Whether the record was changed or deleted in Holdfast.
-    #[serde(default)]
-    differs: bool,
-    /// What else has happened to it there.
-    change: Option<String>,
-}
-
 impl Plan {
     /// The report gets the remarks, and counts all items as unchanged.
     pub(super) fn of(
         snapshot: &Snapshot,
         options: Options,
+        status: &MigrationStatus,
         report: &mut Report,
     ) -> Result<Self, Failure> {
         let mut digests = Digests {
             snapshot,
             plan: Self::default(),
-            differences: Differences::load()?,
+            differences: Differences::load(status)?,
             variants: BTreeMap::new(),
             report,
             progress: Progress::new("items converted", None),
         };
         snapshot.convert(options, &mut digests).map_err(failed)?;
+        digests
+            .report
+            .affected
+            .extend(digests.differences.of_first_writes());
         Ok(digests.without_collisions())
     }
 
@@ -102,9 +89,10 @@ impl Plan {
                     .query("changes", "true")
             };
             let page = data_of(&retried(session, request).await?);
-            for line in page["entries"].as_str().unwrap_or_default().lines() {
-                let known: Known = serde_json::from_str(line)
-                    .map_err(|_| Failure::local("the server's ledger has an unknown form"))?;
+            let (entries, next) = ledger_page(&page)
+                .ok_or_else(|| Failure::local("the server's ledger has an unknown form"))?;
+            for known in entries {
+                let differs = known.differs == Some(true);
                 let id = Id {
                     namespace: known.namespace,
                     mount: known.mount,
@@ -114,7 +102,7 @@ impl Plan {
                 let hash = id.hash(snapshot);
                 members.extend((id.import == "member").then_some(hash));
                 // The operator has replaced it, as the report asked.
-                let is_written = id.import == "policy" && known.digest == STAND_IN && known.differs;
+                let is_written = id.import == "policy" && known.digest == STAND_IN && differs;
                 report.kept.extend(is_written.then(|| id.place() + &id.key));
                 // A mount must release its accessor before it can have another path.
                 let path = known
@@ -126,7 +114,7 @@ impl Plan {
                     Some(item) if item.refusal.is_none() && !has_moved => {
                         item.is_changed = overwrite || known.digest != hex::encode(item.digest);
                         item.is_known = true;
-                        let stays = (known.differs && !item.is_changed).then_some(DIFFERS);
+                        let stays = (differs && !item.is_changed).then_some(DIFFERS);
                         let changes = known.change.as_deref().into_iter().chain(stays);
                         report
                             .notes
@@ -136,7 +124,7 @@ impl Plan {
                 }
                 progress.add(1);
             }
-            after = page["next"].as_str().map(str::to_owned);
+            after = next;
         }
         // The removal of a group's alias ends its memberships.
         if was_interrupted
@@ -206,7 +194,7 @@ impl Digests<'_> {
 
 impl Sink for Digests<'_> {
     fn item(&mut self, item: Item) -> Result<(), Error> {
-        let (id, data) = (Id::of(&item), item.data.to_string());
+        let (id, mut data) = (Id::of(&item), item.data.to_string());
         let affected = self.differences.affecting(&id, &item);
         self.report.affected.extend(affected);
         let policies = self.plan.policies.entry(id.namespace.clone()).or_default();
@@ -215,6 +203,15 @@ impl Sink for Digests<'_> {
         let refusal = policies.reaches_anew(&id).then_some(COLLISION);
         let accessor = item.data["accessor"].as_str().map(str::to_owned);
         self.plan.mounts.extend(accessor.zip(id.described_mount()));
+        // A quota ends with its mount. If the source has made both again, only the mount's accessor shows that.
+        if let ("quotas", Some(path)) = (item.label, item.data["path"].as_str()) {
+            let own = self
+                .plan
+                .mounts
+                .iter()
+                .filter(|(_, at)| path.starts_with(*at));
+            data.extend(own.map(|(accessor, _)| accessor.as_str()));
+        }
         match self.plan.items.entry(id.hash(self.snapshot)) {
             Entry::Occupied(_) => {
                 let remark = id.remark(item.label, "another record has the same name");

@@ -231,7 +231,7 @@ impl Report {
             (true, _) => "\nThis was a dry run: nothing was written.",
             _ if self.stopped => "\nNothing has moved. Resolve the conflicts, and run the command again.",
             (false, true) => {
-                "\nEverything has moved. Next: `holdfast migrate verify`, switch the clients, then `holdfast migrate finish`."
+                "\nEverything has moved. Next: `holdfast migrate verify`, stop or seal every Vault node, switch the clients, then `holdfast migrate finish`."
             }
             (false, false) => {
                 "\nThe migration is incomplete. Correct these records and run the command again, or `holdfast migrate finish` needs --force."
