@@ -90,6 +90,9 @@ impl Rules {
                 let is_sequence = name.ends_with("statements") || name.ends_with("chain");
                 in_order || !is_sequence && as_set(source) == as_set(target)
             }
+            (Json::String(source), Json::String(target)) if name == "connection_url" => {
+                is_same_address(source, target)
+            }
             (Json::String(source), Json::String(target)) => {
                 // The token stores of OpenBao's namespaces have this name for the usual type.
                 let is_usual =
@@ -99,6 +102,25 @@ impl Rules {
             _ => is_equal(source, target),
         }
     }
+}
+
+/// Vault returns a connection string with percent-encoding, and masks a password only before an `@`.
+fn is_same_address(source: &str, target: &str) -> bool {
+    let hides_password = |source: &str| {
+        let (before, after) = target.split_once("password=xxxxx")?;
+        let value = source
+            .strip_prefix(before)?
+            .strip_prefix("password=")?
+            .strip_suffix(after)?;
+        let quoted = value
+            .strip_prefix('\'')
+            .and_then(|it| it.strip_suffix('\''));
+        Some(quoted.map_or_else(|| !value.contains([' ', '&']), |it| !it.contains('\'')))
+    };
+    // In a form, these two would have a meaning.
+    let form = format!("={}", source.replace('+', "%2B").replace('&', "%26"));
+    let is_same = |source: &str| source == target || hides_password(source) == Some(true);
+    is_same(source) || url::form_urlencoded::parse(form.as_bytes()).any(|(_, it)| is_same(&it))
 }
 
 /// Equality, except that KV version 2 of Vault returns `1.10` as `1.1`, and rounds long numbers to the nearest `f64`.

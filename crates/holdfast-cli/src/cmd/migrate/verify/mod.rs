@@ -61,7 +61,7 @@ async fn compare_all(walk: &Walk<'_>) -> Result<Report, Failure> {
     let mut report = Report::default();
     // Depth first, so that only the lists on one way down are in memory.
     let mut waiting = Vec::from(Step::of_namespace(""));
-    waiting.push(Step::Ledger(String::new()));
+    waiting.extend([Step::Status, Step::Ledger(String::new())]);
     let mut running = FuturesUnordered::new();
     let mut progress = Progress::new("paths compared", None);
     loop {
@@ -83,7 +83,7 @@ async fn compare_all(walk: &Walk<'_>) -> Result<Report, Failure> {
                     report.add(path, finding);
                 }
             }
-            Err(Fault::NoRoute) => {}
+            Err(Fault::NoRoute) => report.skip(step.path()),
             Err(Fault::Unread(why)) => report.add(step.path(), Finding::Unread(why)),
             Err(Fault::Fatal(failure)) => return Err(failure),
         }

@@ -5,13 +5,23 @@ use crate::cli::{EXIT_FOUND, EXIT_INCOMPLETE};
 use crate::failure::Failure;
 use crate::output::{Output, one_line};
 use serde_json::json;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
 /// Maximum number of paths that `holdfast migrate verify` names for each rank. Further ones are counted.
 const NAMED_MAX: usize = 10_000;
 /// Maximum number of cosmetic differences that `holdfast migrate verify` prints as text.
 const COSMETIC_LINES_MAX: usize = 20;
+/// What Vault's API does not show, so that a change after the snapshot goes unnoticed.
+const HIDDEN: [&str; 7] = [
+    "MFA enrollments",
+    "passwords",
+    "private and TOTP keys",
+    "credentials of mounts",
+    "cubbyholes",
+    "values of deleted KV versions",
+    "lockout settings in Vault's configuration file",
+];
 
 pub(super) enum Finding {
     Equal,
@@ -29,6 +39,8 @@ pub(super) struct Report {
     /// The numbers of findings by rank; `None` for unread paths.
     counts: BTreeMap<Option<Rank>, usize>,
     unnamed: u64,
+    /// Paths for which the source has no route.
+    skipped: BTreeSet<String>,
 }
 
 impl Report {
@@ -48,6 +60,21 @@ impl Report {
         } else if rank != Some(Rank::Cosmetic) {
             self.unnamed += 1;
         }
+    }
+
+    pub(super) fn skip(&mut self, path: String) {
+        self.skipped.insert(path);
+    }
+
+    fn limits(&self) -> impl Iterator<Item = String> {
+        let count = self.skipped.len();
+        let skipped = self.skipped.first().map(|first| {
+            format!("Skipped, because the source has no such route: {count}, such as {first}.")
+        });
+        skipped.into_iter().chain([format!(
+            "Not compared, because Vault's API hides them: {}. Only a run with a new snapshot brings changes to such records.",
+            HIDDEN.join(", ")
+        )])
     }
 
     pub(super) fn print(&self, out: Output) -> Result<ExitCode, Failure> {
@@ -82,6 +109,7 @@ impl Report {
             out.json(&json!({
                 "compared": self.compared, "differences": differences, "unread": unread, "unnamed": self.unnamed,
                 "cosmetic": harmless, "ranks": { "wider": wider, "narrower": narrower, "cosmetic": cosmetic },
+                "skipped": self.skipped, "not_compared": HIDDEN,
             }))?;
         } else {
             lines.sort();
@@ -93,11 +121,12 @@ impl Report {
                     "{wider} wider or of unknown effect, {narrower} narrower, {cosmetic} cosmetic."
                 ));
             }
+            lines.extend(self.limits());
             lines.push(format!(
                 "Compared {} paths: {}.",
                 self.compared,
                 match (differs, is_incomplete) {
-                    (false, false) => "the servers agree",
+                    (false, false) => "the servers agree on these",
                     (true, false) => "the servers differ",
                     (false, true) if self.compared == 0 => "nothing could be read",
                     (false, true) => "these agree, but others could not be read",

@@ -29,6 +29,12 @@ pub(super) enum Fault {
     Fatal(Failure),
 }
 
+impl Fault {
+    pub(super) fn lacks(field: &str) -> Self {
+        Self::Unread(format!("a response has no valid `{field}`"))
+    }
+}
+
 /// The source, then Holdfast.
 pub(super) struct Servers(pub(super) [Client; 2]);
 
@@ -79,7 +85,8 @@ impl Servers {
         asked: [bool; 2],
         path: &str,
     ) -> Result<[BTreeSet<String>; 2], Fault> {
-        let [source, mut target] = self.read(asked, || Request::list(path)).await?.map(names);
+        let [source, target] = self.read(asked, || Request::list(path)).await?.map(names);
+        let (source, mut target) = (source?, target?);
         let mut added = target.len();
         // Holdfast returns long lists in pages.
         while added >= LIST_KEYS_MAX {
@@ -91,7 +98,7 @@ impl Servers {
             }
             let after = target.last().cloned().unwrap_or_default();
             let request = Request::list(path).query("after", after);
-            target.extend(names(self.ask(1, Some(request)).await?));
+            target.extend(names(self.ask(1, Some(request)).await?)?);
             added = target.len() - before;
             if added == 0 && source.len() > before {
                 return Err(Fault::Unread(format!(
@@ -114,17 +121,18 @@ impl Servers {
             Ok(response) if response.is_wrapped() => {
                 Err(Fault::Unread(format!("{side} requires approval")))
             }
-            Ok(response) => Ok(match response.body {
-                Some(Json::Object(mut body)) if body.contains_key("request_id") => {
-                    match body.remove("data") {
-                        Some(Json::Object(data)) => Some(data),
-                        _ => None,
-                    }
-                }
+            Ok(response) if response.status == 204 => Ok(None),
+            Ok(response) => {
+                let mut body = response.body.unwrap_or_default();
                 // The routes of OIDC have no envelope.
-                Some(Json::Object(body)) => Some(body),
-                _ => None,
-            }),
+                if body.get("request_id").is_some() {
+                    body = body["data"].take();
+                }
+                match body {
+                    Json::Object(data) => Ok(Some(data)),
+                    _ => Err(Fault::Unread(format!("{side} answers without data"))),
+                }
+            }
             Err(CallError::Refused(refusal)) => {
                 let says = |text: &str| refusal.errors.iter().any(|error| error.contains(text));
                 match refusal.status {
@@ -145,10 +153,14 @@ impl Servers {
     }
 }
 
-fn names(data: Option<Data>) -> BTreeSet<String> {
-    let keys = data.and_then(|mut data| data.remove("keys"));
-    keys.and_then(|keys| serde_json::from_value(keys).ok())
-        .unwrap_or_default()
+fn names(data: Option<Data>) -> Result<BTreeSet<String>, Fault> {
+    let Some(mut data) = data else {
+        return Ok(BTreeSet::new());
+    };
+    let keys = data.remove("keys").ok_or_else(|| Fault::lacks("keys"))?;
+    // Go writes an empty list as null.
+    let keys: Option<_> = serde_json::from_value(keys).map_err(|_| Fault::lacks("keys"))?;
+    Ok(keys.unwrap_or_default())
 }
 
 /// A local failure, so that nothing explains an error of the source by asking Holdfast.

@@ -1,11 +1,12 @@
 //! The steps of a comparison: namespaces lead to mounts, mounts to lists, and lists to records.
 
-use super::compare::{Rules, is_equal};
+use super::compare::{Rules, is_equal, is_zero};
 use super::own::Own;
 use super::rank::Rank;
 use super::report::Finding;
 use super::servers::{Data, Fault, Servers};
 use super::table::{Row, Special};
+use crate::cmd::migrate::facts::{MigrationStatus, ledger_page};
 use crate::output::plain_text;
 use holdfast_access::DEFAULT_POLICY;
 use holdfast_client::Request;
@@ -16,6 +17,7 @@ use serde_json::{Value as Json, json};
 const BOTH: [bool; 2] = [true; 2];
 /// Types of mounts whose content is not compared: only its token reads a cubbyhole, and Holdfast has no agent registry.
 const UNREADABLE: [&str; 2] = ["cubbyhole", "agent_registry"];
+const LOCKOUT: &str = "user_lockout_config";
 
 type RankedFields = Vec<(String, Rank)>;
 
@@ -29,6 +31,8 @@ pub(super) enum Step<'a> {
     Version(String, String),
     /// The page of the ledger after a cursor.
     Ledger(String),
+    /// What makes Holdfast treat equal records differently.
+    Status,
 }
 
 impl Step<'_> {
@@ -46,6 +50,7 @@ impl Step<'_> {
             Self::Namespaces(namespace) => format!("{namespace}sys/namespaces"),
             Self::Mounts(namespace, "") => format!("{namespace}sys/mounts"),
             Self::Mounts(namespace, _) => format!("{namespace}sys/auth"),
+            Self::Status => "sys/migration".to_owned(),
             Self::Ledger(_) => "sys/migration/ledger".to_owned(),
             Self::Row(place) => place.shown(),
             Self::Version(path, version) => format!("{path}?version={version}"),
@@ -158,21 +163,26 @@ impl<'a> Walk<'a> {
                 for name in source.keys().chain(extra) {
                     let mut entries = [&source, &target].map(|all| all.get(name).cloned());
                     let tune = format!("{namespace}sys/mounts/{class}{name}tune");
-                    match self.add_lifetimes(&tune, &mut entries).await {
+                    match self.add_defaults(&tune, &mut entries).await {
                         Err(Fault::Unread(why)) => done.findings.push((tune, Finding::Unread(why))),
-                        Ok(()) | Err(Fault::NoRoute) => {}
-                        Err(fatal) => return Err(fatal),
+                        other => other?,
                     }
                     let shown = format!("{path}/{name}");
                     self.mount((namespace, class, name), shown, &entries, &mut done);
                 }
             }
+            Step::Status => done.findings.push((path, self.status().await?)),
             Step::Ledger(after) => self.ledger(&path, after, &mut done).await?,
             Step::Row(place) if place.is_list() => self.list(place, &mut done).await?,
             Step::Row(place) => self.record(place, &mut done).await?,
             Step::Version(secret, version) => {
                 let request = || Request::get(secret).query("version", version.as_str());
                 let found = self.servers.read(BOTH, request).await?;
+                // The version is deleted. Its metadata is compared.
+                if found == [None, None] {
+                    return Ok(done);
+                }
+                require(&found, "data", Json::is_object)?;
                 let finding = compare(&found, [Rank::Narrower, Rank::Wider], |source, target| {
                     let [source, target] =
                         [source, target].map(|read| read.get("data").unwrap_or(&Json::Null));
@@ -184,39 +194,71 @@ impl<'a> Walk<'a> {
         Ok(done)
     }
 
-    /// Sets the TTLs that are in effect. They can come from the server's configuration.
-    async fn add_lifetimes(
-        &self,
-        tune: &str,
-        entries: &mut [Option<Json>; 2],
-    ) -> Result<(), Fault> {
-        let asked = [entries.iter().all(Option::is_some); 2];
-        let tuned = self.servers.read(asked, || Request::get(tune)).await?;
+    /// Sets the TTLs and the user lockout that are in effect. The TTLs can come from the server's configuration.
+    async fn add_defaults(&self, tune: &str, entries: &mut [Option<Json>; 2]) -> Result<(), Fault> {
+        if entries.contains(&None) {
+            return Ok(());
+        }
+        let tuned = match self.servers.read(BOTH, || Request::get(tune)).await {
+            Ok([None, _] | [_, None]) | Err(Fault::NoRoute) => return Err(Fault::lacks("data")),
+            other => other?,
+        };
+        require(&tuned, "default_lease_ttl", Json::is_number)?;
+        require(&tuned, "max_lease_ttl", Json::is_number)?;
         for (entry, tuned) in entries.iter_mut().flatten().zip(tuned) {
-            if let Some(Json::Object(config)) = entry.get_mut("config") {
-                let settings = tuned.into_iter().flatten();
-                config.extend(settings.filter(|(name, _)| name.ends_with("_lease_ttl")));
-            }
+            let has_lockout = matches!(
+                entry["type"].as_str(),
+                Some("approle" | "ldap" | "userpass")
+            );
+            let Some(Json::Object(config)) = entry.get_mut("config") else {
+                return Err(Fault::lacks("config"));
+            };
+            let settings = tuned.into_iter().flatten();
+            config.extend(settings.filter(|(name, _)| name.ends_with("_lease_ttl")));
+            let lockout = config.remove(LOCKOUT).unwrap_or_default();
+            config.extend(has_lockout.then(|| (LOCKOUT.to_owned(), lockout_in_effect(&lockout))));
         }
         Ok(())
+    }
+
+    async fn status(&self) -> Result<Finding, Fault> {
+        let data = self
+            .servers
+            .ask(1, Some(Request::get("sys/migration")))
+            .await?;
+        let status = MigrationStatus::parse(&data.into())
+            .map_err(|_| Fault::Unread("it has an unknown form".to_owned()))?;
+        let mut fields = Vec::new();
+        if !status.suspended().is_empty() {
+            fields.push(("suspended".to_owned(), Rank::Narrower));
+        }
+        match status.create_update {
+            Some(known) if known.complete && known.affected.is_empty() => {}
+            Some(_) => fields.push(("vault_create_update".to_owned(), Rank::Wider)),
+            None => return Err(Fault::lacks("create_update")),
+        }
+        Ok(in_fields(fields))
     }
 
     /// Finds lost records that the source's API does not show.
     async fn ledger(&self, path: &str, after: &str, done: &mut Done<'a>) -> Result<(), Fault> {
         let get = |request| self.servers.ask(1, Some(request));
         let page = Json::from(get(Request::get(path).query("after", after)).await?);
-        let next = page["next"].as_str().map(str::to_owned);
+        let (entries, next) =
+            ledger_page(&page).ok_or_else(|| Fault::lacks("entries` or `next"))?;
         done.steps.extend(next.map(Step::Ledger));
-        for line in page["entries"].as_str().unwrap_or_default().lines() {
-            let entry = serde_json::from_str::<Json>(line);
-            let entry = entry.map_err(|_| Fault::Unread("it has an unknown form".to_owned()))?;
-            let [namespace, key] = ["namespace", "key"].map(|name| plain_text(&entry[name]));
+        for entry in entries {
             let keys = "auth/token/imported-batch-keys";
-            if entry["import"] == "mfa-key" && entry["differs"] == true {
-                // Any token of the entity can enroll another authenticator.
-                let path = format!("{namespace}identity/mfa/enrollment/{key}");
-                done.findings.push((path, Finding::Missing(Rank::Wider)));
-            } else if entry["import"] == "batch keys" && get(Request::get(keys)).await?.is_none() {
+            if entry.import == "mfa-key" {
+                let finding = match entry.differs {
+                    Some(false) => continue,
+                    // Any token of the entity can enroll another authenticator.
+                    Some(true) => Finding::Missing(Rank::Wider),
+                    None => Finding::Unread("Holdfast does not report its state".to_owned()),
+                };
+                let path = format!("{}identity/mfa/enrollment/{}", entry.namespace, entry.key);
+                done.findings.push((path, finding));
+            } else if entry.import == "batch keys" && get(Request::get(keys)).await?.is_none() {
                 done.findings
                     .push((keys.to_owned(), Finding::Missing(Rank::Narrower)));
             }
@@ -246,7 +288,7 @@ impl<'a> Walk<'a> {
                 "running_sha256",
                 "deprecation_status",
             ],
-            if_set: vec!["options", "user_lockout_config"],
+            if_set: vec!["options"],
         };
         if ["system", "identity"].contains(&kind.as_str()) {
             rules
@@ -337,6 +379,7 @@ impl<'a> Walk<'a> {
             Some(Special::Names) => place.listed.map(|is_listed| is_listed.then(Data::new)),
             _ => self.servers.read(place.listed, request).await?,
         };
+        check_form(place, &found)?;
         if let [Some(one), None] | [None, Some(one)] = &found
             && self.may_stay(row, one, found[0].is_some())
         {
@@ -403,6 +446,57 @@ impl<'a> Walk<'a> {
             }
             _ => false,
         }
+    }
+}
+
+/// Vault shows zero or nothing for its defaults.
+fn lockout_in_effect(shown: &Json) -> Json {
+    let defaults = [
+        ("threshold", json!(5)),
+        ("duration", json!(900)),
+        ("counter_reset_duration", json!(900)),
+        ("disable", json!(false)),
+    ];
+    let setting = |(name, default)| {
+        let set = shown
+            .get(format!("user_lockout_{name}"))
+            .filter(|it| !is_zero(it));
+        (format!("lockout_{name}"), set.cloned().unwrap_or(default))
+    };
+    defaults.into_iter().map(setting).collect()
+}
+
+fn require(
+    found: &[Option<Data>; 2],
+    field: &str,
+    is_valid: fn(&Json) -> bool,
+) -> Result<(), Fault> {
+    match found
+        .iter()
+        .flatten()
+        .all(|data| data.get(field).is_some_and(is_valid))
+    {
+        true => Ok(()),
+        false => Err(Fault::lacks(field)),
+    }
+}
+
+/// Refuses responses that would be equal only because there is nothing in them to compare.
+fn check_form(place: &Place<'_>, found: &[Option<Data>; 2]) -> Result<(), Fault> {
+    // Tokens, leases and secret IDs are still listed just after they have expired.
+    let must_exist = !place.names.is_empty() && place.row.post.is_none();
+    match (place.row.special, found) {
+        (_, [None, None]) if must_exist => Err(Fault::Unread(
+            "it is listed, but neither server returns it".to_owned(),
+        )),
+        (Some(Special::Versions), _) => require(found, "versions", Json::is_object),
+        (Some(Special::Policy), _) => require(found, "policy", Json::is_string),
+        (Some(Special::Audit), [None, _]) => Err(Fault::lacks("data")),
+        (Some(Special::Audit | Special::Names | Special::Secret), _) => Ok(()),
+        (_, [Some(source), Some(target)]) if source.is_empty() && !target.values().all(is_zero) => {
+            Err(Fault::lacks("data"))
+        }
+        _ => Ok(()),
     }
 }
 
