@@ -1,6 +1,7 @@
 //! `holdfast migrate replay`: reports the requests of Vault's audit log that Holdfast would treat differently.
 
 mod entities;
+mod handlers;
 mod judge;
 
 use super::progress::Progress;
@@ -10,8 +11,9 @@ use crate::failure::{Failure, cannot};
 use crate::output::{Output, one_line};
 use crate::session::Session;
 use holdfast_contract::pattern::matches;
+use judge::{Judge, Verdict};
 use serde_json::{Value as Json, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -27,6 +29,11 @@ const AWAITED_MAX: usize = 1024;
 const BEFORE_SECRET: &str = "*auth/token/lookup* *auth/token/renew* *auth/token/revoke* *sys/*renew *sys/*revoke *sys/wrapping/*";
 const OUTCOMES: [&str; 4] = ["refused", "newly_allowed", "unsupported", "unjudged"];
 const COLUMNS: &str = "client entity_id address policies operation path reason";
+const NOT_CHECKED: [&str; 3] = [
+    "values of parameters",
+    "headers that Vault does not log",
+    "whether each token, role and secret has moved",
+];
 const PATH: usize = 5;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -100,13 +107,98 @@ fn row(auth: &Auth, request: &Requested, reason: &str) -> Row {
     [client, entity, address, &names, verb, &path, reason].map(cell)
 }
 
+/// Counts each request once, whether the logs have its request record, its response record or both.
+#[derive(Default)]
+struct Replayed {
+    tallies: [Tally; 4],
+    requests: u64,
+    /// The requests without a response so far, by ID. Only that tells whether Vault had the route.
+    awaited: VecDeque<(String, Awaited)>,
+}
+
+enum Awaited {
+    Same,
+    Unsupported(Box<Row>),
+    Counted,
+}
+
+impl Replayed {
+    fn add(&mut self, verdict: Option<Verdict>, auth: &Auth, request: &Requested) -> Awaited {
+        match verdict {
+            None => Awaited::Same,
+            Some((Outcome::Unsupported, why)) => {
+                Awaited::Unsupported(row(auth, request, why).into())
+            }
+            Some((outcome, why)) => {
+                self.tallies[outcome as usize].add(row(auth, request, why));
+                Awaited::Counted
+            }
+        }
+    }
+
+    fn request(&mut self, judge: &Judge, auth: &Auth, request: &Requested, error: &str) {
+        // Vault writes this record to test a new device.
+        if request.path == "sys/audit/test" && auth.policies.is_none() {
+            return;
+        }
+        self.requests += 1;
+        let state = self.add(judge.compare(auth, request, error), auth, request);
+        self.awaited.push_back((cell(&request.id), state));
+        self.await_at_most(AWAITED_MAX);
+    }
+
+    fn response(&mut self, judge: &Judge, auth: &Auth, request: &Requested, error: &str) {
+        let has_route =
+            !error.contains("unsupported path") && !error.contains("unsupported operation");
+        let at = self.awaited.iter().rposition(|(id, _)| *id == request.id);
+        let state = match at.and_then(|at| self.awaited.remove(at)) {
+            Some((_, state)) => state,
+            // Each device's log begins with the response to the request that enabled it.
+            None if request.path.starts_with("sys/audit/") && request.operation == "update" => {
+                return;
+            }
+            None => {
+                self.requests += 1;
+                let verdict = match has_route && !error.is_empty() {
+                    true => judge.compare(auth, request, error).map(|_| {
+                        (
+                            Outcome::Unjudged,
+                            "it failed in Vault, and its request record is missing",
+                        )
+                    }),
+                    false => judge.compare(auth, request, ""),
+                };
+                self.add(verdict, auth, request)
+            }
+        };
+        match (state, has_route) {
+            (Awaited::Unsupported(row), true) => {
+                self.tallies[Outcome::Unsupported as usize].add(*row)
+            }
+            (Awaited::Same, false) => {
+                let why = "the policies allow it, and only Holdfast has the route";
+                self.add(Some((Outcome::Unjudged, why)), auth, request);
+            }
+            _ => {}
+        }
+    }
+
+    fn await_at_most(&mut self, count: usize) {
+        for (_, state) in self
+            .awaited
+            .drain(..self.awaited.len().saturating_sub(count))
+        {
+            if let Awaited::Unsupported(row) = state {
+                self.tallies[Outcome::Unsupported as usize].add(*row);
+            }
+        }
+    }
+}
+
 pub(super) async fn run(session: &Session, logs: &[PathBuf]) -> Result<ExitCode, Failure> {
-    let mut judge = judge::Judge::load(session).await?;
+    let mut judge = Judge::load(session).await?;
     let mut progress = Progress::new("records replayed", None);
-    let (mut tallies, mut requests) = (<[Tally; 4]>::default(), 0);
-    let mut add = |outcome: Outcome, row| tallies[outcome as usize].add(row);
-    // Only the response tells whether Vault had the route.
-    let (mut awaited, mut unread) = (std::collections::VecDeque::new(), Vec::new());
+    let (mut replayed, mut unread) = (Replayed::default(), Vec::new());
     for path in logs {
         let (mut log, mut lines, mut first) = (AuditLog::open(path)?, 0_u64, None);
         while let Some(record) = log.read().map_err(cannot("read", path))? {
@@ -122,38 +214,20 @@ pub(super) async fn run(session: &Session, logs: &[PathBuf]) -> Result<ExitCode,
                 record.auth.unwrap_or_default(),
                 record.error.unwrap_or_default(),
             );
-            if record.kind == "response" {
-                if error.contains("unsupported path") || error.contains("unsupported operation") {
-                    awaited.retain(|(id, _)| *id != request.id);
-                }
-                continue;
-            }
-            // Vault writes this record to test a new device.
-            if request.path == "sys/audit/test" && auth.policies.is_none() {
-                continue;
-            }
-            requests += 1;
             judge.entities.fetch(session, &auth.entity_id).await?;
-            match judge.compare(&auth, &request, &error) {
-                Some((Outcome::Unsupported, why)) => {
-                    awaited.push_back((cell(&request.id), row(&auth, &request, why)))
-                }
-                Some((outcome, why)) => add(outcome, row(&auth, &request, why)),
-                None => {}
-            }
-            for (_, row) in awaited.drain(..awaited.len().saturating_sub(AWAITED_MAX)) {
-                add(Outcome::Unsupported, row);
+            match record.kind.as_str() {
+                "response" => replayed.response(&judge, &auth, &request, &error),
+                _ => replayed.request(&judge, &auth, &request, &error),
             }
         }
         let file = path.display().to_string();
         unread.extend(first.map(|at| json!({ "file": file, "lines": lines, "first_line": at })));
     }
-    for (_, row) in awaited {
-        add(Outcome::Unsupported, row);
-    }
+    replayed.await_at_most(0);
     drop((progress, judge));
+    let (requests, tallies) = (replayed.requests, replayed.tallies);
     if requests == 0 {
-        let text = "found no request records; an audit log must be UTF-8, with one JSON record on each line";
+        let text = "found no request records; each line must have one audit record in JSON, alone or in an envelope of Docker, journald or Google Cloud; `jq -c` converts other forms";
         return Err(Failure::local(text));
     }
     print(session.out, requests, &tallies, &unread)?;
@@ -165,7 +239,7 @@ pub(super) async fn run(session: &Session, logs: &[PathBuf]) -> Result<ExitCode,
 
 fn print(out: Output, requests: u64, tallies: &[Tally], unread: &[Json]) -> Result<(), Failure> {
     let same = requests - tallies.iter().map(|tally| tally.requests).sum::<u64>();
-    let mut report = json!({ "requests": requests, "counts": { "same": same }, "unread": unread });
+    let mut report = json!({ "requests": requests, "counts": { "same": same }, "unread": unread, "not_checked": NOT_CHECKED });
     for (name, tally) in OUTCOMES.into_iter().zip(tallies) {
         let mut rows: Vec<(&Row, &u64)> = tally.rows.iter().collect();
         if out.is_json() {
@@ -208,6 +282,7 @@ fn print(out: Output, requests: u64, tallies: &[Tally], unread: &[Json]) -> Resu
             "unreadable lines in {file}: {lines}, first line {at}"
         ))?;
     }
+    out.line(&format!("Not checked: {}.", NOT_CHECKED.join("; ")))?;
     out.line(&format!(
         "{same} of {requests} requests get the same decision."
     ))
