@@ -2,6 +2,7 @@
 
 use super::pki::{OPENSSL, crl_has, fill, text, verify};
 use super::source::Move;
+use super::way_back::GUIDE;
 use crate::database_servers::DatabaseServer;
 use crate::vault::server::program;
 use holdfast_tests::{Http, Process, are_installed, eventually, until};
@@ -258,6 +259,16 @@ async fn use_holdfast(both: &Move, held: &Held) {
     }
 }
 
+/// Lets a lease fall due in Vault just after the switch. Seals Vault only if the guide says so by then.
+async fn follow_guide_to_the_switch(both: &Move, lease: &Json) {
+    let soon = json!({ "lease_id": lease["lease_id"], "increment": 3 });
+    both.write("sys/leases/renew", soon).await;
+    let (before, _) = GUIDE.split_once("**Point the DNS name").expect("the step");
+    if before.contains("vault operator seal") {
+        both.write("sys/seal", json!({})).await;
+    }
+}
+
 // The forwarder must run while a command blocks the test's thread.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn agent_and_client_do_not_notice_the_switch_from_vault() {
@@ -278,6 +289,7 @@ async fn agent_and_client_do_not_notice_the_switch_from_vault() {
     both.migrate(&[], 0);
     let verified = both.run(&["verify", "--against", &both.address], "");
     assert_eq!(verified.code, 0, "{}", verified.text);
+    follow_guide_to_the_switch(&both, &held.lease).await;
     forwarder
         .target
         .send_replace(both.cluster.nodes[0].api.clone());
@@ -288,7 +300,6 @@ async fn agent_and_client_do_not_notice_the_switch_from_vault() {
     assert!(agent.ended().is_none());
     use_holdfast(&both, &held).await;
 
-    both.vault = None;
     let renewal = json!({ "lease_id": held.lease["lease_id"], "increment": 2 });
     let renewed = held
         .client
@@ -303,7 +314,10 @@ async fn agent_and_client_do_not_notice_the_switch_from_vault() {
         ready(!has_user(&postgres, &later))
     })
     .await;
+    // Its expiry in Vault has passed too.
     assert!(has_user(&postgres, &held.lease));
+
+    drop(both.vault.take());
 
     let finished = both.run(&["finish", "--yes"], "");
     assert_eq!(finished.code, 0, "{}", finished.text);

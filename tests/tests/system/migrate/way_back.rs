@@ -5,7 +5,7 @@ use crate::vault::server::program;
 use holdfast_tests::binary;
 use serde_json::json;
 
-const GUIDE: &str = include_str!("../../../../docs/guides/migrate-from-vault.md");
+pub(super) const GUIDE: &str = include_str!("../../../../docs/guides/migrate-from-vault.md");
 
 #[tokio::test]
 async fn secrets_policies_and_keys_return_to_vault() {
