@@ -5,8 +5,6 @@ use zeroize::Zeroizing;
 
 /// Maximum number of access keys per IAM user, set by AWS. Rotation deletes a key to make room.
 const KEYS_MAX: usize = 2;
-/// Name of a user's own policy.
-const OWN_POLICY: &str = "holdfast";
 
 /// A user to create. Nobody else may use the name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,6 +19,8 @@ pub struct NewUser {
     pub policies: Vec<String>,
     /// A further policy as JSON; empty for none.
     pub own_policy: String,
+    /// The name of that policy.
+    pub own_policy_name: String,
     /// Names of groups.
     pub groups: Vec<String>,
     /// Tags.
@@ -136,7 +136,7 @@ impl Account {
             let document = ("PolicyDocument", user.own_policy.as_str());
             self.change(
                 "PutUserPolicy",
-                &[name, ("PolicyName", OWN_POLICY), document],
+                &[name, ("PolicyName", &user.own_policy_name), document],
             )
             .await?;
         }

@@ -7,7 +7,19 @@ use holdfast_contract::{Context, Refusal};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Use {
     User,
+    /// As in Vault, it is named like a user, so that AWS's logs show the caller.
+    AssumedRole,
     Session,
+}
+
+/// What AWS accepts in names besides letters and digits.
+const PUNCTUATION: &str = "+=,.@_-";
+
+/// The beginning of a name, with `_` for each character that AWS refuses.
+pub(super) fn normalized(name: &str, chars_max: usize) -> String {
+    template::plain_chars(name, PUNCTUATION)
+        .take(chars_max)
+        .collect()
 }
 
 /// Vault's default. Long names of callers and roles leave only four random characters, which is
@@ -29,12 +41,12 @@ fn part(template: &str, name: Use) -> String {
     let is_condition = |code: &str| code.replace(['(', ')', ' '], "") == "ifeq.Type\"STS\"";
     let (mut left, mut is_else) = match block(&template) {
         Some((_, code, rest)) if is_condition(code) => (rest, false),
-        _ if name == Use::User => return template.trim().replace(".Type", "\"IAM\""),
+        _ if name != Use::Session => return template.trim().replace(".Type", "\"IAM\""),
         _ => return template.trim().replace(".Type", "\"STS\""),
     };
     let mut found = String::new();
     while let Some((before, code, rest)) = block(left) {
-        let is_wanted = is_else == (name == Use::User);
+        let is_wanted = is_else == (name != Use::Session);
         if is_wanted {
             found.push_str(before);
         }
@@ -73,13 +85,13 @@ pub(super) fn new(
     role: &str,
     name: Use,
 ) -> Result<String, Refusal> {
-    let made = if name == Use::Session || or_usual(template) == USUAL {
-        template::new_name(ctx, &part(template, name), role)?
-    } else {
-        incomplete::unique_name(ctx, &part(template, name), role)?
-    };
+    let part = part(template, name);
+    if name == Use::User && or_usual(template) != USUAL {
+        incomplete::check_unique(ctx, &part, role)?;
+    }
+    let made = template::new_name_with(ctx, &part, role, PUNCTUATION)?;
     let longest = match name {
-        Use::User => 64,
+        Use::User | Use::AssumedRole => 64,
         Use::Session => 32,
     };
     if made.len() > longest {

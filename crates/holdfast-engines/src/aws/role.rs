@@ -117,7 +117,7 @@ impl Stored for Role {
 }
 
 /// A JSON text without the spaces between its tokens, as Vault shows it.
-fn compact(json: &str) -> String {
+pub(super) fn compact(json: &str) -> String {
     let (mut is_quoted, mut is_escaped) = (false, false);
     let kept = json.chars().filter(|c| {
         is_quoted ^= *c == '"' && !is_escaped;

@@ -1,7 +1,7 @@
 //! `creds/{name}` and `sts/{name}`: users and temporary credentials with a lease.
 
 use super::names::{self, Use};
-use super::role::{Role, Type};
+use super::role::{Role, Type, compact};
 use super::{root, upstream};
 use crate::support::named::Named;
 use crate::support::{cloud, object};
@@ -17,6 +17,8 @@ const SESSION_S: u64 = 60 * 60;
 const SESSION_S_MIN: u64 = 15 * 60;
 /// Maximum length of an STS session name in characters. Longer names are truncated.
 const SESSION_NAME_MAX: usize = 64;
+/// Maximum length of the name of an IAM user's inline policy in characters. Longer role names are truncated.
+const POLICY_NAME_MAX: usize = 128;
 
 pub(super) static LEASES: LeaseHandlers = LeaseHandlers {
     create: Some(create),
@@ -53,10 +55,12 @@ pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
     let session_name = call.fields.text("role_session_name").unwrap_or_default();
     let made = if is_user {
         names::new(ctx, template, name, Use::User)?
-    } else if role.kind == Type::AssumedRole && !session_name.is_empty() {
-        session_name.chars().take(SESSION_NAME_MAX).collect()
-    } else {
+    } else if role.kind != Type::AssumedRole {
         names::new(ctx, template, name, Use::Session)?
+    } else if session_name.is_empty() {
+        names::new(ctx, template, name, Use::AssumedRole)?
+    } else {
+        names::normalized(session_name, SESSION_NAME_MAX)
     };
     let mut lease = NewLease::new(&Leased {
         role: name.to_owned(),
@@ -139,7 +143,8 @@ fn task(role: &Role, leased: &Leased, lease: &Lease) -> Result<Task, Refusal> {
                 path: role.path.clone(),
                 boundary: role.boundary.clone(),
                 policies: role.policies.clone(),
-                own_policy: role.own_policy.clone(),
+                own_policy: compact(&role.own_policy),
+                own_policy_name: names::normalized(&leased.role, POLICY_NAME_MAX),
                 groups: role.groups.clone(),
                 tags: role.user_tags.clone(),
             }));
@@ -158,7 +163,8 @@ fn task(role: &Role, leased: &Leased, lease: &Lease) -> Result<Task, Refusal> {
         role: leased.aws_role.clone(),
         external_id: role.external_id.clone(),
         policies: role.policies.clone(),
-        own_policy: role.own_policy.clone(),
+        // White space counts toward STS's limit of 2,048 characters.
+        own_policy: compact(&role.own_policy),
         groups: role.groups.clone(),
         mfa_serial: role.mfa_serial.clone(),
         mfa_code: Zeroizing::new(lease.secret.clone()),

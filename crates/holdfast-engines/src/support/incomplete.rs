@@ -47,11 +47,16 @@ pub(crate) fn check_template(ctx: &Context<'_>, text: &str) -> Result<Option<Str
 /// A name for a new account of the caller, which no other account has. Otherwise the new account
 /// could replace an existing one, which would be removed with the lease.
 pub(crate) fn unique_name(ctx: &Context<'_>, text: &str, role: &str) -> Result<String, Refusal> {
+    check_unique(ctx, text, role)?;
+    template::new_name(ctx, text, role)
+}
+
+pub(crate) fn check_unique(ctx: &Context<'_>, text: &str, role: &str) -> Result<(), Refusal> {
     if !is_unique(ctx, text, role)? {
         let text = format!("must give names with at least {RANDOM_MIN} random characters");
         return Err(Refusal::field("username_template", &text));
     }
-    template::new_name(ctx, text, role)
+    Ok(())
 }
 
 /// Whether the names for this caller and role have enough random characters. A template's

@@ -30,6 +30,8 @@ const DEPTH_MAX: usize = 32;
 const NAME_MAX: usize = 255;
 /// Minimum number of random characters in a generated username.
 const RANDOM_MIN: usize = 8;
+/// What a name keeps besides letters and digits. Other characters could have a meaning in statements.
+const PUNCTUATION: &str = "-_.@";
 const LETTERS: &[u8; 62] = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789";
 
 /// What a template can use.
@@ -79,20 +81,18 @@ impl Wrong {
 
 /// Creates a name. The error says what is wrong with the template.
 pub(crate) fn render(template: &str, facts: &Facts<'_>) -> Result<String, &'static str> {
-    plain_name(template, facts).map_err(|wrong| wrong.summary())
+    plain_name(template, facts, PUNCTUATION).map_err(|wrong| wrong.summary())
 }
 
-fn plain_name(template: &str, facts: &Facts<'_>) -> Result<String, Wrong> {
+/// Replaces all characters but ASCII letters, digits and `punctuation` by `_`.
+pub(crate) fn plain_chars(name: &str, punctuation: &str) -> impl Iterator<Item = char> {
+    let is_plain = move |c: char| c.is_ascii_alphanumeric() || punctuation.contains(c);
+    name.chars().map(move |c| if is_plain(c) { c } else { '_' })
+}
+
+fn plain_name(template: &str, facts: &Facts<'_>, punctuation: &str) -> Result<String, Wrong> {
     let name = evaluate(template, facts, &[], &str::to_owned, &Budget::new())?;
-    // Other characters could have a meaning in statements.
-    let plain = |c: char| {
-        if c.is_ascii_alphanumeric() || "-_.@".contains(c) {
-            c
-        } else {
-            '_'
-        }
-    };
-    let name: String = name.chars().map(plain).collect();
+    let name: String = plain_chars(&name, punctuation).collect();
     if name.is_empty() || name.len() > NAME_MAX {
         return Err(Wrong::Whole("the name must have 1 to 255 characters"));
     }
@@ -170,13 +170,23 @@ pub(crate) fn substitute(
 
 /// A name for a new account of the caller.
 pub(crate) fn new_name(ctx: &Context<'_>, template: &str, role: &str) -> Result<String, Refusal> {
+    new_name_with(ctx, template, role, PUNCTUATION)
+}
+
+/// The same for a system that accepts this punctuation.
+pub(crate) fn new_name_with(
+    ctx: &Context<'_>,
+    template: &str,
+    role: &str,
+    punctuation: &str,
+) -> Result<String, Refusal> {
     let facts = Facts {
         display_name: ctx.caller.map_or("", |caller| &caller.display_name),
         role_name: role,
         now_ms: ctx.stamp_ms(),
         fill: &|bytes| ctx.txn.fill_random(bytes),
     };
-    plain_name(template, &facts).map_err(|wrong| wrong.refusal())
+    plain_name(template, &facts, punctuation).map_err(|wrong| wrong.refusal())
 }
 
 /// Refuses templates whose names are not unique. Otherwise a new account could replace an existing one, which would be
@@ -190,7 +200,7 @@ pub(crate) fn check(template: &str) -> Result<(), Refusal> {
             now_ms: 0,
             fill: &|bytes| bytes.fill(random),
         };
-        plain_name(template, &facts).map_err(|wrong| wrong.refusal())
+        plain_name(template, &facts, PUNCTUATION).map_err(|wrong| wrong.refusal())
     };
     // A long name must not displace the random part.
     for text in ["x", &long] {

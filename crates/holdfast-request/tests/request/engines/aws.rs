@@ -157,7 +157,7 @@ async fn aws_user_exists_as_long_as_its_lease() {
     assert_eq!(aws.keys(&name), [text(&data, "access_key")]);
     for (list, expected) in [
         ("ListAttachedUserPolicies", POLICY),
-        ("ListUserPolicies", "holdfast"),
+        ("ListUserPolicies", ">dev<"),
         ("ListGroupsForUser", "staff"),
         ("ListUserTags", "team"),
     ] {
@@ -203,14 +203,20 @@ async fn temporary_credentials_have_requested_kind_and_validity() {
     node.post(root, "aws/roles/web", assumed).await;
     let refusal = node.call(root, Read, "aws/creds/web", json!({})).await;
     assert!(expect_refusal(refusal).to_string().contains("\"role_arn\""));
-    let request = json!({ "role_arn": arn, "role_session_name": "me", "ttl": "3h" });
+    let request = json!({ "role_arn": arn, "role_session_name": "ci job/4+2", "ttl": "3h" });
     let reply = node.post(root, "aws/sts/web", request).await;
     let (data, lease) = (reply.data.unwrap(), reply.lease.unwrap());
-    let session = "arn:aws:sts::123456789012:assumed-role/web/me";
+    let session = "arn:aws:sts::123456789012:assumed-role/web/ci_job_4+2";
     assert_eq!(text(&data, "arn"), session);
     assert!(lease.duration_s == 7200 && !lease.renewable);
+    let reply = node
+        .post(root, "aws/sts/web", json!({ "role_arn": arn }))
+        .await;
+    assert!(text(&reply.data.unwrap(), "arn").contains("/web/vault-root-web-"));
 
-    let federation = json!({ "credential_type": "federation_token", "policy_arns": POLICY });
+    // Only without its white space is the document short enough for STS.
+    let document = format!(r#"{{"Statement":{}[]}}"#, " ".repeat(2048));
+    let federation = json!({ "credential_type": "federation_token", "policy_arns": POLICY, "policy_document": document });
     node.post(root, "aws/roles/federated", federation).await;
     let session = json!({ "credential_type": "session_token", "default_sts_ttl": "15m" });
     node.post(root, "aws/roles/session", session).await;
