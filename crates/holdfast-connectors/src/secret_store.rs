@@ -63,7 +63,7 @@ pub enum Action {
 /// What a system has under a name.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Content {
-    /// Nothing.
+    /// No value: there is no secret, or one without a version, which a write fills. An empty text is a value.
     Absent,
     /// This value.
     Value(Zeroizing<String>),

@@ -95,6 +95,18 @@ async fn secrets_are_copied_to_aws() {
     put(cluster, "canary-3").await;
     run(cluster, "sync add aws-sm/prod secret/app/db", 0);
     assert_eq!(aws.value().await, r#"{"password":"canary-3"}"#);
+
+    // Terraform creates a secret without a value.
+    aws.moto
+        .call("CreateSecret", json!({ "Name": "empty" }))
+        .await;
+    run(cluster, "kv put secret/empty k=v", 0);
+    run(cluster, "sync add aws-sm/prod secret/empty", 0);
+    let filled = aws
+        .moto
+        .call("GetSecretValue", json!({ "SecretId": "empty" }))
+        .await;
+    assert_eq!(filled["SecretString"], r#"{"k":"v"}"#);
 }
 
 #[tokio::test]

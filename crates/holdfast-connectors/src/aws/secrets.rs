@@ -74,7 +74,7 @@ impl Secrets {
     }
 }
 
-/// There is no such secret.
+/// There is no such secret, or it has no value.
 const MISSING: &str = "ResourceNotFoundException";
 /// There is one already.
 const EXISTS: &str = "ResourceExistsException";
@@ -123,10 +123,12 @@ impl secret_store::Secrets for Secrets {
                 Err(why) if why.is(EXISTS) || why.is(DELETED) => {
                     let secret = json!({ "SecretId": name });
                     let found = self.call("DescribeSecret", &secret).await?;
-                    if found["DeletedDate"].is_null() {
+                    if !found["DeletedDate"].is_null() {
+                        self.call("RestoreSecret", &secret).await?;
+                    } else if self.read(name).await? != Content::Absent {
+                        // Only a secret without a value is filled, as Terraform creates it.
                         return Err(why.into());
                     }
-                    self.call("RestoreSecret", &secret).await?;
                 }
                 created => {
                     created?;
