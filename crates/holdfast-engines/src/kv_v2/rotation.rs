@@ -5,19 +5,18 @@
 
 use super::config::MountConfig;
 use super::fields::PATH;
-use super::{ROTATE, data, names};
+use super::{ROTATE, data, names, transfer};
 use crate::rotation::{self, Credential, Rotating, Rotation};
 use crate::support::fields::{joined, secret, text};
 use crate::support::place::writable;
 use crate::support::storage::Collection;
-use crate::support::{input, password};
-use holdfast_access::{Capability, acl_of_caller};
+use crate::support::{input, object, password};
+use holdfast_access::Capability;
 use holdfast_barrier::Stored;
 use holdfast_connectors::http::{self, Request};
 use holdfast_contract::{
     BoxFuture, Call, Context, Field, Lookup, LookupError, Object, Refusal, Reply, SecretRead, Work,
 };
-use holdfast_types::CanonPath;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use url::{Host, Url};
@@ -209,7 +208,7 @@ pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
 
 pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (fields, path) = (&call.fields, writable(call)?);
-    check_rights(ctx, path)?;
+    check_right(ctx, path, Capability::Read, Object::new())?;
     let known = load(ctx, call)?;
     let is_new = known.is_none();
     let mut record = known.unwrap_or_default();
@@ -237,7 +236,15 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         return Err(Refusal::field("webhook_url", text));
     }
     record.rotation.update(fields, ctx.now_ms())?;
-    record.choose(ctx, path)?;
+    let example = record.choose(ctx, path)?;
+    let mut rotated = data::latest(ctx, path)?.unwrap_or_default();
+    rotated.insert(record.key.clone(), example.secret.into());
+    check_right(
+        ctx,
+        path,
+        Capability::Update,
+        object::of([("data", rotated.into())]),
+    )?;
     value(ctx, path, &record.key)?;
     if is_new {
         rotation::check_number::<KvRotation>(ctx)?;
@@ -247,16 +254,16 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
 }
 
 /// The webhook receives values of the secret, so only those who may read and change it can choose one.
-fn check_rights(ctx: &mut Context<'_>, path: &str) -> Result<(), Refusal> {
-    let caller = ctx.caller.ok_or(Refusal::Denied)?;
-    let acl = acl_of_caller(ctx.txn, caller, ctx.namespace_path)?;
-    let secret = CanonPath::parse(&format!("{}data/{path}", ctx.mount.path));
-    let secret = secret.map_err(|_| Refusal::Denied)?;
-    let mut needed = [Capability::Read, Capability::Update].into_iter();
-    if needed.all(|needed| acl.allows(&secret, needed)) {
+fn check_right(
+    ctx: &mut Context<'_>,
+    path: &str,
+    needed: Capability,
+    body: Object,
+) -> Result<(), Refusal> {
+    if transfer::allows_on_data(ctx, path, needed, body)? {
         return Ok(());
     }
-    let text = "a rotation requires the rights to read and update the secret itself, without a code, an approval or wrapping";
+    let text = "a rotation requires the rights to read and update the secret itself, without a code, an approval or wrapping, and parameter constraints that allow a generated value";
     Err(Refusal::Invalid(text.to_owned()))
 }
 

@@ -9,7 +9,7 @@ use super::history::History;
 use crate::kv_v2::record::SecretRecord;
 use crate::support::object;
 use holdfast_access::{Acl, Capability, Inputs, Missing, acl_of_caller};
-use holdfast_contract::{Context, Object, Operation, Refusal, decode, route_call};
+use holdfast_contract::{Context, MountEntry, Object, Operation, Refusal, decode, route_call};
 use holdfast_types::CanonPath;
 
 const VISIBLE: &str = "a policy must allow access to the source and to the destination";
@@ -21,6 +21,24 @@ const SETTINGS: &str =
     "the secret has settings or custom metadata, so the destination needs \"update\" on metadata/";
 const PARAMETERS: &str = "the parameter constraints of a policy do not allow a version or a setting of this secret; without_history takes only the current version";
 const DEMANDS: &str = "a policy demands an MFA code, an approval or response wrapping for the source or the destination, which a move or a copy cannot provide; read and write the secret instead";
+
+/// Whether the caller could send this request to `data/{path}` of the context's mount.
+pub(crate) fn allows_on_data(
+    ctx: &mut Context<'_>,
+    path: &str,
+    capability: Capability,
+    body: Object,
+) -> Result<bool, Refusal> {
+    let place = Place {
+        mount: MountEntry::clone(ctx.mount).into(),
+        kind: &super::KV_V2,
+        path: path.to_owned(),
+    };
+    match Rights::of_caller(ctx)?.check((&place, "data"), capability, body, "") {
+        Err(Refusal::DeniedWith(_)) => Ok(false),
+        checked => checked.map(|()| true),
+    }
+}
 
 pub(super) struct Rights(Acl);
 

@@ -153,10 +153,13 @@ async fn kv_rotation_requires_plain_rights_on_the_secret() {
         ("app/*", "", false),
         ("app", "min_wrapping_ttl = \"1m\"", false),
         ("app", "mfa_methods = [\"phone\"]", false),
+        ("app", "denied_parameters = { data = [] }", false),
+        ("app", "allowed_parameters = { options = [] }", false),
+        ("app", "allowed_parameters = { data = [] }", true),
         ("app", "", true),
     ] {
         let rights = format!(
-            "path \"secret/rotation/*\" {{ capabilities = [\"create\"] }}
+            "path \"secret/rotation/*\" {{ capabilities = [\"create\", \"update\"] }}
             path \"secret/data/{place}\" {{ capabilities = [\"read\", \"update\"] {condition} }}"
         );
         let token = cluster.token_with(&rights).await;
