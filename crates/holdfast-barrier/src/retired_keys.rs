@@ -4,7 +4,9 @@
 //! can be valid. Operators can erase both.
 
 use crate::name::Name;
+use crate::seal::SealConfig;
 use crate::txn::{Txn, TxnError};
+use holdfast_machine::SystemKey;
 use holdfast_memory::SecretKey;
 use holdfast_types::{Class, NamespaceId};
 use zeroize::Zeroizing;
@@ -23,6 +25,20 @@ impl Txn {
     pub(crate) fn last_rekey_ms(&self) -> Option<u64> {
         let (version, at_ms) = self.keys.keyring.batch_key_times().pop()?;
         (version > 1).then_some(at_ms)
+    }
+
+    /// Whether a rekey has issued or retired shares since the state with this log index and time. New shares count from
+    /// their issue, because without verification they become the active set only at their first use.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn has_rekeyed_since(&mut self, index: u64, time_ms: u64) -> Result<bool, TxnError> {
+        let row = self.read_row(&SystemKey::SealConfig.to_bytes())?;
+        if row.is_none_or(|row| row.written_at <= index) {
+            return Ok(false);
+        }
+        let has_next = SealConfig::of(&*self.view)?.is_some_and(|config| config.next.is_some());
+        Ok(has_next || self.last_rekey_ms() >= Some(time_ms))
     }
 
     /// When the newest retired key of batch tokens was retired; `None` if all are erased.

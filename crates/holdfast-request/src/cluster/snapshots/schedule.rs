@@ -239,6 +239,22 @@ impl Schedule {
 }
 
 impl Status {
+    /// Whether the last complete snapshot has other share sets than the cluster.
+    fn predates_rekey(&self, txn: &mut Txn) -> Result<bool, TxnError> {
+        let saved = self.saved.as_ref();
+        saved.map_or(Ok(false), |saved| {
+            txn.has_rekeyed_since(saved.index, saved.time_ms)
+        })
+    }
+
+    /// When the next snapshot is due: at once after a rekey, unless it waits to repeat a failure.
+    fn due_ms(&self, txn: &mut Txn) -> Result<u64, TxnError> {
+        if self.failures == 0 && self.predates_rekey(txn)? {
+            return Ok(self.next_ms.min(txn.now_ms()));
+        }
+        Ok(self.next_ms)
+    }
+
     /// Notes that a snapshot begins. It stays due until it ends, so that another leader repeats it after a crash.
     pub(crate) fn begin(&mut self, now_ms: u64, url: &str) {
         self.running_ms = now_ms;
@@ -314,7 +330,7 @@ pub(crate) fn due(txn: &mut Txn) -> Result<Option<(String, Arc<Schedule>)>, TxnE
     }
     let mut due = Vec::new();
     for name in names(txn)? {
-        let next_ms = load_status(txn, &name)?.next_ms;
+        let next_ms = load_status(txn, &name)?.due_ms(txn)?;
         if next_ms <= txn.now_ms()
             && let Some(schedule) = load(txn, &name)?
             && !schedule.is_paused(txn)
@@ -569,6 +585,7 @@ fn read_status(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         "last_snapshot_time": time(saved.map_or(0, |saved| saved.time_ms)),
         "last_snapshot_index": saved.map(|saved| saved.index),
         "last_snapshot_records": saved.map(|saved| saved.records),
-        "next_snapshot_start": time(status.next_ms),
+        "last_snapshot_predates_rekey": status.predates_rekey(ctx.txn)?,
+        "next_snapshot_start": time(status.due_ms(ctx.txn)?),
     })))
 }
