@@ -2,9 +2,11 @@
 
 use super::{Error, RESOLVE_TIMEOUT, resolve};
 use parking_lot::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
 use url::Url;
 
 static BLOCKED: Mutex<Vec<HostPort>> = Mutex::new(Vec::new());
+static ATTEMPTS: AtomicU64 = AtomicU64::new(0);
 
 /// A host name or IP address, and a port.
 #[derive(Clone, Debug)]
@@ -43,6 +45,13 @@ impl HostPort {
 /// Replaces the blocked addresses.
 pub fn set_blocked(addresses: Vec<HostPort>) {
     *BLOCKED.lock() = addresses;
+    ATTEMPTS.store(0, Ordering::Relaxed);
+}
+
+/// How often a blocked address was refused since [`set_blocked`].
+#[must_use]
+pub fn blocked_attempts() -> u64 {
+    ATTEMPTS.load(Ordering::Relaxed)
 }
 
 /// Call it before each use of a connection. `target` runs only while something is blocked.
@@ -55,6 +64,7 @@ pub async fn check_blocked(target: impl Fn() -> Option<HostPort>) -> Result<(), 
         if let Some(target) = target()
             && Box::pin(blocked.overlaps(&target)).await
         {
+            ATTEMPTS.fetch_add(1, Ordering::Relaxed);
             return Err(Error::Blocked);
         }
     }

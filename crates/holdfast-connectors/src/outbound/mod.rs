@@ -12,7 +12,7 @@ mod identity;
 mod proxy;
 mod rules;
 
-pub use blocked::{HostPort, check_blocked, set_blocked};
+pub use blocked::{HostPort, blocked_attempts, check_blocked, set_blocked};
 pub(crate) use descriptors::check_descriptors;
 pub use descriptors::set_descriptor_ceiling;
 pub(crate) use identity::{check_identity, send_for_identity};

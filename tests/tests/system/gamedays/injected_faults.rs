@@ -126,6 +126,7 @@ async fn block_needs_the_setting_and_cuts_off_a_seal() {
     eventually("the reload", || async { block(&hub).await.status == 204 }).await;
     assert!(block(&cluster).await.text.contains("belongs to node 1"));
     assert!(root.get(seals).await.text.contains("game day fault"));
+    assert!(root.get(PATH).await.body["data"]["blocked_attempts"].as_u64() > Some(0));
     root.delete(PATH).await.expect(204);
     assert!(root.get(seals).await.text.contains("works"));
 }

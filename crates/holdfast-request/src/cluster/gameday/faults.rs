@@ -88,7 +88,12 @@ async fn ask_all(
 pub(crate) async fn list(base: &Base, injector: &Arc<FaultInjector>) -> Result<Reply, Refusal> {
     super::require_format(&mut base.begin_local()?)?;
     let (mut allowed, mut faults) = (Vec::new(), BTreeMap::<_, Vec<u64>>::new());
-    for (node, (state, _)) in ask_all(base, injector, &FaultMessage::Show).await {
+    let states = ask_all(base, injector, &FaultMessage::Show).await;
+    let attempts: Option<u64> = states
+        .values()
+        .map(|(state, _)| state.blocked_attempts)
+        .sum();
+    for (node, (state, _)) in states {
         allowed.extend(state.is_allowed.then_some(node));
         for order in state.orders {
             faults.entry(order.fault).or_default().push(node);
@@ -98,7 +103,7 @@ pub(crate) async fn list(base: &Base, injector: &Arc<FaultInjector>) -> Result<R
         json!({ "kind": fault.kind(), "nodes": nodes, "address": fault.address, "ends_at": rfc3339(fault.ends_ms) })
     });
     Ok(Reply::json(
-        json!({ "allowed_nodes": allowed, "faults": faults.collect::<Vec<_>>() }),
+        json!({ "allowed_nodes": allowed, "faults": faults.collect::<Vec<_>>(), "blocked_attempts": attempts }),
     ))
 }
 

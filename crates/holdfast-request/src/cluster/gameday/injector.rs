@@ -4,7 +4,7 @@
 use crate::cluster::status::member;
 use futures::future::BoxFuture;
 use holdfast_barrier::Barrier;
-use holdfast_connectors::outbound::{HostPort, set_blocked};
+use holdfast_connectors::outbound::{HostPort, blocked_attempts, set_blocked};
 use holdfast_types::NodeId;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -52,6 +52,8 @@ pub(super) struct InjectorState {
     /// Whether it passed [`FaultMessage::Probe`].
     pub(super) is_current: bool,
     pub(super) orders: Vec<FaultOrder>,
+    /// `None` from a release that does not count them.
+    pub(super) blocked_attempts: Option<u64>,
 }
 
 /// Encoded as JSON. The answer is the resulting [`InjectorState`].
@@ -164,6 +166,7 @@ impl FaultInjector {
             is_sealed: self.barrier.is_sealed(),
             is_current,
             orders: own.orders.clone(),
+            blocked_attempts: Some(blocked_attempts()),
         };
         serde_json::to_vec(&state).unwrap_or_default()
     }
