@@ -41,6 +41,29 @@ struct RunPage<'a> {
     percentiles: [(&'static str, Times); 3],
 }
 
+/// A game day has one figure for a failover, its RTO. It samples too rarely, and lacks the logs, to time the phases.
+impl RunPage<'_> {
+    const fn faults_lead(&self) -> &'static str {
+        match self.gameday {
+            Some(_) => {
+                "Caught up is measured from healing until the affected nodes had applied everything committed by then."
+            }
+            None => {
+                "Detected, elected and next write are measured from the start of the fault, or from the last write that the affected leader still accepted. If the leader was lost, the next write is the first one accepted by a later leader. Caught up is measured from healing until the affected nodes had applied everything committed by then. Because of sampling, times can be too long by one interval, but never too short."
+            }
+        }
+    }
+
+    fn fault_columns(&self) -> Vec<&'static str> {
+        let mut columns = vec!["#", "Fault", "Nodes", "#Start", "#Duration"];
+        if self.gameday.is_none() {
+            columns.extend(["#Detected", "#Elected", "#Next write"]);
+        }
+        columns.push("#Caught up");
+        columns
+    }
+}
+
 /// What the page of a game day has besides the run.
 pub struct GamedayPage {
     /// Names and values below the verdict.
