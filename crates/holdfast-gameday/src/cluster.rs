@@ -290,7 +290,7 @@ impl Members {
     }
 }
 
-async fn ask(client: &Client, path: &str) -> anyhow::Result<Json> {
+pub(crate) async fn ask(client: &Client, path: &str) -> anyhow::Result<Json> {
     let request = Request::get(path).consistency(Consistency::Stale);
     let answer = client.call(request).await;
     let answer = answer.with_context(|| format!("reading {path}"))?;

@@ -6,7 +6,7 @@ use crate::drills::{self, DrillContext};
 use crate::evidence::{Evidence, LiveTimeline, verdict};
 use crate::hosts::Hosts;
 use crate::links::Links;
-use crate::plan::{Drill, Plan};
+use crate::plan::{Drill, Plan, SHIPPED};
 use crate::rehearsal::{self, INTERRUPTED, Rehearsal};
 use crate::report::GamedayReport;
 use crate::terminal::{Exit, Progress, say, table, until_interrupted, warn};
@@ -186,8 +186,10 @@ async fn rehearse(
         prefers_shell,
     )
     .await?;
+    // A dry run executes no script of a file on this machine.
+    let runs_scripts = args.confirm.is_some() || SHIPPED.iter().any(|(name, _)| name == named);
     let (affected, more) = match &course {
-        Course::Live(live) => (&live.affected[..], live.findings().await?),
+        Course::Live(live) => (&live.affected[..], live.findings(runs_scripts).await?),
         Course::Drill(drill, context) => (&[][..], drills::findings(*drill, context).await),
     };
     findings.splice(..0, more);
@@ -313,7 +315,7 @@ impl<'a> Course<'a> {
                 tokio::select! {
                     biased;
                     _stopped = stop.wait_for(|stop| *stop) => evidence.aborted = Some(INTERRUPTED.to_owned()),
-                    done = drills::run(*drill, context, timeline) => evidence = done?,
+                    done = drills::run(*drill, context, &mut evidence, timeline) => done?,
                     () = tokio::time::sleep(lasts.0) => {
                         evidence.verdicts.push(verdict("time", Some(false), format!("not done after {lasts}")));
                     }

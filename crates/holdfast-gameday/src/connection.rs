@@ -1,7 +1,7 @@
 //! How this program, and the scripts of a plan, reach the cluster.
 
 use crate::cluster::{Member, NAMESPACE};
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use holdfast_client::{Client, ClientBuilder, Token};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -16,6 +16,40 @@ use tokio::time::timeout;
 pub(crate) const REQUEST_TIME: Duration = Duration::from_secs(2);
 /// Time limit for a script.
 const SCRIPT_TIME: Duration = Duration::from_secs(60);
+/// With this exit code, a script says that it cannot tell: `EX_TEMPFAIL`.
+const CANNOT_TELL: i32 = 75;
+
+/// Why a condition is not known to hold.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Unmet {
+    /// Contains no secret.
+    pub(crate) reason: String,
+    /// What a script wrote to standard error. It can contain secrets, so only the terminal gets it.
+    pub(crate) stderr: String,
+    /// The condition could not be checked.
+    pub(crate) is_unknown: bool,
+}
+
+impl Unmet {
+    pub(crate) fn because(reason: impl Into<String>) -> Self {
+        Self {
+            reason: reason.into(),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn unknown(reason: impl Into<String>) -> Self {
+        Self {
+            is_unknown: true,
+            ..Self::because(reason)
+        }
+    }
+
+    pub(crate) fn for_terminal(&self) -> String {
+        let colon = if self.stderr.is_empty() { "" } else { ": " };
+        format!("{}{colon}{}", self.reason, self.stderr)
+    }
+}
 
 /// How to reach the cluster.
 #[derive(Clone)]
@@ -117,7 +151,7 @@ impl Scripts {
         &self,
         script: &str,
         variables: &[(&str, String)],
-    ) -> anyhow::Result<()> {
+    ) -> Result<(), Unmet> {
         if script.is_empty() {
             return Ok(());
         }
@@ -130,14 +164,17 @@ impl Scripts {
             .output();
         let done = timeout(SCRIPT_TIME, running).await;
         let done = done
-            .context("a script of the plan takes too long")?
-            .context("the plan needs `sh`")?;
-        let error = String::from_utf8_lossy(&done.stderr);
-        ensure!(
-            done.status.success(),
-            "a script of the plan failed: {}",
-            error.trim()
-        );
-        Ok(())
+            .map_err(|_| Unmet::unknown("its script takes too long"))?
+            .map_err(|why| Unmet::unknown(format!("the plan needs `sh`: {why}")))?;
+        let hint = match done.status.code() {
+            Some(0) => return Ok(()),
+            Some(127) => ", command not found",
+            _ => "",
+        };
+        Err(Unmet {
+            reason: format!("its script ended with {}{hint}", done.status),
+            stderr: String::from_utf8_lossy(&done.stderr).trim().to_owned(),
+            is_unknown: done.status.code() == Some(CANNOT_TELL),
+        })
     }
 }

@@ -43,11 +43,25 @@ pub(crate) struct Evidence {
 }
 
 /// A step of the plan, and when it happened.
-#[derive(Serialize)]
+#[derive(Debug, Default, Serialize)]
 pub(crate) struct Reached {
     pub(crate) what: String,
-    /// Milliseconds after the beginning; `None` if it did not happen.
+    /// Milliseconds after the beginning; `None` if it did not happen, or did not last.
     pub(crate) after_ms: Option<u64>,
+    /// Why not.
+    pub(crate) error: Option<String>,
+    /// It happened, but whether it lasted could not be checked.
+    #[serde(skip)]
+    pub(crate) is_unknown: bool,
+}
+
+impl Reached {
+    pub(crate) fn not_yet(what: &str) -> Self {
+        Self {
+            what: what.to_owned(),
+            ..Self::default()
+        }
+    }
 }
 
 /// The verdict of a single check; `None` if it could not be decided.

@@ -1,7 +1,7 @@
 //! Faults that the nodes inject through the API. For those that need a shell, see `hosts`.
 
 use crate::cluster::Finding;
-use crate::evidence::nodes_text;
+use crate::evidence::{nodes_text, verdict};
 use crate::plan::Injection;
 use anyhow::{Context, bail};
 use holdfast_client::{CallError, Client, Request};
@@ -19,6 +19,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 struct FaultList {
     allowed_nodes: Vec<u64>,
     faults: Vec<ListedFault>,
+    blocked_attempts: Option<u64>,
 }
 
 #[derive(Deserialize)]
@@ -39,6 +40,27 @@ async fn list(client: &Client) -> Result<FaultList, CallError> {
 pub(crate) async fn affected(client: &Client) -> Result<Vec<u64>, CallError> {
     let faults = list(client).await?.faults.into_iter();
     Ok(faults.flat_map(|fault| fault.nodes).collect())
+}
+
+/// Whether a node has tried to reach the blocked address. Ask before the fault ends.
+pub(crate) async fn judge_attempts(client: &Client) -> holdfast_check::Verdict {
+    let (holds, summary) = match list(client).await.map(|listed| listed.blocked_attempts) {
+        Ok(Some(0)) => (
+            None,
+            "no node tried to reach the address: check it, and use the service during the fault"
+                .to_owned(),
+        ),
+        Ok(Some(count)) => (
+            Some(true),
+            format!("blocked attempts to reach the address: {count}"),
+        ),
+        Ok(None) => (
+            None,
+            "a node does not count blocked attempts: upgrade it".to_owned(),
+        ),
+        Err(why) => (None, format!("{ROUTE}: {why}")),
+    };
+    verdict("fault", holds, summary)
 }
 
 /// Whether these nodes can inject a fault now.

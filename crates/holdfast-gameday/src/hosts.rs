@@ -278,6 +278,7 @@ mod tests {
         Fault {
             target: Target::All,
             keeps_serving: true,
+            needs_attempt: false,
             inject: None,
             check: "test -n \"$text\"".to_owned(),
             begin: "echo \"$text\" > \"$HOME/fault\"; test \"$text\" != bad".to_owned(),

@@ -23,6 +23,7 @@ mod load;
 mod plan;
 mod rehearsal;
 mod report;
+mod steps;
 pub mod target;
 pub mod terminal;
 mod writes;

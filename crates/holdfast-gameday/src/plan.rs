@@ -40,6 +40,9 @@ pub(crate) struct Plan {
     /// Values that the scripts need from the user, with their meaning.
     #[serde(default)]
     pub(crate) settings: BTreeMap<String, String>,
+    /// A script in the root namespace that must succeed before the rehearsal and after it. Changes nothing.
+    #[serde(default)]
+    pub(crate) baseline: String,
     /// A script that runs on the user's machine before the fault, with `holdfast` commands in the namespace `gameday`.
     #[serde(default)]
     pub(crate) prepare: String,
@@ -82,7 +85,7 @@ pub(crate) enum Injection {
 }
 
 /// The leader, compared with the one before the fault.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum ExpectedLeader {
     New,
@@ -98,6 +101,9 @@ pub(crate) struct Fault {
     /// They go on serving. Otherwise a majority of the voters must remain.
     #[serde(default)]
     pub(crate) keeps_serving: bool,
+    /// A block proves nothing unless a node tries to reach the address.
+    #[serde(default)]
+    pub(crate) needs_attempt: bool,
     /// Fails if the fault cannot begin. Changes nothing.
     #[serde(default)]
     pub(crate) check: String,
@@ -110,7 +116,7 @@ pub(crate) struct Fault {
 
 /// How many test writes may fail.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(default, deny_unknown_fields)]
 pub(crate) struct Limit {
     /// The greatest share.
     pub(crate) failed: f64,
@@ -134,10 +140,15 @@ pub(crate) struct Step {
     /// What happens, or what somebody does.
     pub(crate) what: String,
     pub(crate) leader: Option<ExpectedLeader>,
-    /// A script on the user's machine that succeeds when it has happened. It knows the numbers of `nodes` and of `sealed`
-    /// ones, the `leader` and the `first_leader`.
+    /// A script on the user's machine that succeeds when it has happened. See `steps` for its variables.
     #[serde(default)]
     pub(crate) until: String,
+    /// Once it has happened, it must remain true until the end.
+    #[serde(default)]
+    pub(crate) lasting: bool,
+    /// A script that must succeed from the start to the end.
+    #[serde(default)]
+    pub(crate) always: String,
 }
 
 impl Plan {
@@ -227,34 +238,18 @@ pub(crate) fn parse(text: &str) -> anyhow::Result<Plan> {
             "names consist of a-z and _",
         )?;
     }
-    if let Some(fault) = &plan.fault {
-        require(
-            fault.inject.is_some() || !fault.begin.is_empty(),
-            "fault",
-            "needs `inject` or `begin`",
-        )?;
-        require(
-            fault.begin.is_empty() || line_of(text, "fault.end") > 0,
-            "fault.begin",
-            "needs `end`",
-        )?;
-        let blocks = fault.inject == Some(Injection::Block);
-        require(
-            !blocks || plan.settings.contains_key("address"),
-            "fault.inject",
-            "needs `address` under [settings]",
-        )?;
-        require(
-            fault.inject.is_none() || blocks == fault.keeps_serving,
-            "fault.inject",
-            "`keeps_serving` must be true for block, and false for isolate",
-        )?;
+    for (holds, field, what) in plan
+        .fault
+        .iter()
+        .flat_map(|fault| fault_rules(fault, &plan, text))
+    {
+        require(holds, field, what)?;
     }
     for (at, step) in (1..).zip(&plan.steps) {
         require(
-            step.leader.is_some() || !step.until.is_empty(),
+            step.leader.is_some() || !step.until.is_empty() || !step.always.is_empty(),
             &format!("step.{at}"),
-            "needs `until` or `leader`",
+            "needs `until`, `always` or `leader`",
         )?;
     }
     let is_live = plan.fault.is_some() || !plan.steps.is_empty();
@@ -264,11 +259,43 @@ pub(crate) fn parse(text: &str) -> anyhow::Result<Plan> {
         "this plan needs a [fault] or a [[step]]",
     )?;
     require(
-        plan.drill.is_none() || !is_live && plan.prepare.is_empty(),
+        plan.drill.is_none() || !is_live && plan.prepare.is_empty() && plan.baseline.is_empty(),
         "drill",
-        "excludes `prepare`, [fault] and [[step]]",
+        "excludes `baseline`, `prepare`, [fault] and [[step]]",
     )?;
     Ok(plan)
+}
+
+/// Whether each rule holds, its field, and what it demands.
+fn fault_rules(fault: &Fault, plan: &Plan, text: &str) -> [(bool, &'static str, &'static str); 5] {
+    let blocks = fault.inject == Some(Injection::Block);
+    [
+        (
+            fault.inject.is_some() || !fault.begin.is_empty(),
+            "fault",
+            "needs `inject` or `begin`",
+        ),
+        (
+            fault.begin.is_empty() || line_of(text, "fault.end") > 0,
+            "fault.begin",
+            "needs `end`",
+        ),
+        (
+            !blocks || plan.settings.contains_key("address"),
+            "fault.inject",
+            "needs `address` under [settings]",
+        ),
+        (
+            fault.inject.is_none() || blocks == fault.keeps_serving,
+            "fault.inject",
+            "`keeps_serving` must be true for block, and false for isolate",
+        ),
+        (
+            blocks || !fault.needs_attempt,
+            "fault.needs_attempt",
+            "is only for block",
+        ),
+    ]
 }
 
 /// The line of a field such as `limit.window` or `step.1`; 0 if it is absent.
@@ -312,6 +339,7 @@ mod tests {
             ("\"isolate\"", "\"block\"", "`address`"),
             ("\"isolate\"", "\"burn\"", "burn"),
             ("rto =", "rt =", "rt"),
+            ("inject =", "needs_attempt = true\ninject =", "for block"),
             ("\"pause\"\nend =", "'pause'\n#", "`end`"),
             ("[[step]]", "[[step]]\nwhat = 'x'\n[[step]]", "`until`"),
         ] {

@@ -3,16 +3,18 @@
 use crate::cluster::{
     FOREIGN_NAMESPACE, Finding, Member, Members, Namespace, NamespaceOwner, Operator,
 };
-use crate::connection::{Connection, REQUEST_TIME, Scripts};
-use crate::evidence::{Evidence, LiveTimeline, Reached, millis, nodes_text, time_text, verdict};
+use crate::connection::{Connection, Scripts, Unmet};
+use crate::evidence::{Evidence, LiveTimeline, millis, nodes_text, time_text, verdict};
 use crate::hosts::{Faults, Hosts};
 use crate::links::Links;
 use crate::load::TestLoad;
-use crate::plan::{ExpectedLeader, Injection, Plan, Step};
+use crate::plan::{Injection, Plan};
+use crate::steps::StepWatch;
+use crate::terminal::warn;
 use crate::{faults, judge};
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
 use futures::future::join_all;
-use holdfast_check::NodeState;
+use holdfast_check::{NodeState, Verdict};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
@@ -23,6 +25,12 @@ const MARGIN: Duration = Duration::from_secs(5);
 const TICK: Duration = Duration::from_millis(100);
 /// Interval at which the next step is checked.
 const STEP_TICK: Duration = Duration::from_millis(300);
+/// Interval at which lasting conditions are checked once all steps have happened.
+const LASTING_TICK: Duration = Duration::from_secs(1);
+/// Time limit for the last check of lasting conditions under the fault, which must not expire meanwhile.
+const LAST_CHECK_TIME: Duration = Duration::from_secs(3);
+/// How long the baseline has to hold again after all nodes serve.
+const BASELINE_TIME: Duration = Duration::from_secs(3);
 /// How long the cluster has to recover after the fault.
 const RECOVERY_TIME: Duration = Duration::from_secs(90);
 /// The same after an interruption.
@@ -93,8 +101,38 @@ impl Rehearsal<'_> {
         })
     }
 
+    async fn check_baseline(&self) -> anyhow::Result<Result<(), Unmet>> {
+        let all = Vec::from_iter(&self.members.all);
+        let scripts = Scripts::new(self.connection, &all, &self.hosts.settings)?;
+        let root = ["HOLDFAST_NAMESPACE", "VAULT_NAMESPACE", "BAO_NAMESPACE"]
+            .map(|name| (name, String::new()));
+        Ok(scripts.run(&self.plan.baseline, &root).await)
+    }
+
+    /// Whether the baseline holds again after the fault.
+    async fn judge_baseline(&self) -> anyhow::Result<Verdict> {
+        let begun = Instant::now();
+        while let Err(why) = self.check_baseline().await? {
+            if begun.elapsed() > BASELINE_TIME {
+                warn(&format!("baseline: {}", why.for_terminal()));
+                let summary = format!("held only before the rehearsal: {}", why.reason);
+                return Ok(verdict(
+                    "baseline",
+                    (!why.is_unknown).then_some(false),
+                    summary,
+                ));
+            }
+            tokio::time::sleep(STEP_TICK).await;
+        }
+        Ok(verdict(
+            "baseline",
+            Some(true),
+            "held before and after the rehearsal",
+        ))
+    }
+
     /// Checks whether the rehearsal may begin. Changes nothing.
-    pub(crate) async fn findings(&self) -> anyhow::Result<Vec<Finding>> {
+    pub(crate) async fn findings(&self, runs_scripts: bool) -> anyhow::Result<Vec<Finding>> {
         let mut findings = self.members.findings();
         for Member { id, api, .. } in self.silent_members().await {
             let what = format!(
@@ -112,6 +150,12 @@ impl Rehearsal<'_> {
             }
             Err(why) => Finding::new(false, format!("the namespace gameday: {why}")),
         });
+        if runs_scripts && !self.plan.baseline.is_empty() {
+            findings.push(match self.check_baseline().await? {
+                Ok(()) => Finding::new(true, "the plan's baseline holds"),
+                Err(why) => Finding::new(false, format!("baseline: {}", why.for_terminal())),
+            });
+        }
         let Some(fault) = &self.plan.fault else {
             return Ok(findings);
         };
@@ -163,6 +207,7 @@ impl Rehearsal<'_> {
             early = self.disturb(&load, &mut evidence, stop, timeline) => early?,
             never = load.narrate(timeline) => match never {},
         };
+        let of_fault = std::mem::take(&mut evidence.verdicts);
         evidence.longest_outage_ms = millis(load.writes.longest_outage());
         let finished = load.workload.stop().await;
         (evidence.writes, evidence.failed) = load.writes.counts();
@@ -214,7 +259,12 @@ impl Rehearsal<'_> {
                 .push(verdict("responses", Some(false), wrong.describe()));
         }
         self.judge_nodes(&mut evidence);
+        evidence.verdicts.extend(of_fault);
         Ok(evidence)
+    }
+
+    fn needs_attempt(&self) -> bool {
+        self.plan.fault.iter().any(|fault| fault.needs_attempt)
     }
 
     /// What is known before the rehearsal.
@@ -222,25 +272,22 @@ impl Rehearsal<'_> {
         let mut not_tested = vec![
             "Your applications, with their own timeouts and retries. The test clients use KV secrets and tokens, and wait 2 s for an answer.",
         ];
+        let needs_attempt = self.needs_attempt();
         not_tested.extend(match self.injection {
             Some(Injection::Isolate) => Some(
                 "A crash, a hung process or a lost disk: isolated nodes keep running, with their keys and data, and close the connections of clients at once.",
             ),
+            Some(Injection::Block) if needs_attempt => Some("A service that hangs: blocked connections fail at once."),
             Some(Injection::Block) => {
                 Some("That the cluster uses the blocked address, unless a step shows it; and a service that hangs: blocked connections fail at once.")
             }
-            None => None,
+            None => needs_attempt.then_some("That the cluster uses the blocked address, unless a step shows it."),
         });
         if !self.links.has_balancer {
             not_tested.push("A load balancer, and clients that know only one node: the test clients knew all nodes.");
         }
-        let unreached = |step: &Step| Reached {
-            what: step.what.clone(),
-            after_ms: None,
-        };
         Evidence {
             nodes: self.affected.clone(),
-            steps: self.plan.steps.iter().map(unreached).collect(),
             facts: vec![("Test load".to_owned(), self.links.front_text())],
             not_tested: not_tested.into_iter().map(str::to_owned).collect(),
             ..Evidence::default()
@@ -281,7 +328,7 @@ impl Rehearsal<'_> {
         });
     }
 
-    /// Begins the fault, follows the steps, ends the fault, and waits for the cluster to recover.
+    /// Prepares the plan, runs its fault, and waits for the cluster to recover.
     async fn disturb(
         &self,
         load: &TestLoad,
@@ -290,14 +337,42 @@ impl Rehearsal<'_> {
         timeline: &LiveTimeline,
     ) -> anyhow::Result<Option<EarlyEnd>> {
         let scripts = Scripts::new(self.connection, &self.serving(), &self.hosts.settings)?;
-        scripts.run(&self.plan.prepare, &[]).await?;
+        let prepared = scripts.run(&self.plan.prepare, &[]).await;
+        prepared.map_err(|why| anyhow!("prepare: {}", why.for_terminal()))?;
         ensure!(!*stop.borrow_and_update(), "interrupted before the fault");
         let client = self.connection.patient_client(&self.serving(), "")?;
+        let serving = self.serving().iter().map(|member| member.id).collect();
+        let mut steps = StepWatch::new(&self.plan.steps, &client, &scripts, serving).await?;
+        let early = self
+            .run_fault(&mut steps, load, evidence, stop, timeline)
+            .await?;
+        self.recover(evidence, stop, timeline).await?;
+        if early.is_none() {
+            // The nodes that return must not cause an election either.
+            steps.check_leader(timeline).await;
+            if !self.plan.baseline.is_empty() {
+                evidence.verdicts.push(self.judge_baseline().await?);
+            }
+        }
+        evidence.steps = steps.finish();
+        Ok(early)
+    }
+
+    /// Begins the fault, follows the steps, and ends the fault.
+    async fn run_fault(
+        &self,
+        steps: &mut StepWatch<'_>,
+        load: &TestLoad,
+        evidence: &mut Evidence,
+        stop: &mut watch::Receiver<bool>,
+        timeline: &LiveTimeline,
+    ) -> anyhow::Result<Option<EarlyEnd>> {
+        let client = steps.client;
         let (lasts, mut shells) = (self.plan.lasts.0 + MARGIN, None);
         let (mut from_ns, leader) = (load.recorder.now_ns(), load.sampler.leader());
         if let Some(kind) = self.injection {
             faults::begin(
-                &client,
+                client,
                 kind,
                 self.hosts.settings.get("address"),
                 &self.affected,
@@ -318,13 +393,21 @@ impl Rehearsal<'_> {
         }
         let early = tokio::select! {
             early = self.watch(&mut shells, load, stop, timeline) => early,
-            early = self.follow(&client, &scripts, leader, &mut evidence.steps, timeline) => early,
+            early = self.follow(steps, load, timeline) => early,
         };
+        if early.is_none() && self.plan.fault.is_some() {
+            if self.injection.is_some() && self.needs_attempt() {
+                evidence.verdicts.push(faults::judge_attempts(client).await);
+            }
+            // A slower script keeps the result of its last complete run.
+            let _is_slow =
+                tokio::time::timeout(LAST_CHECK_TIME, steps.check_lasting(timeline)).await;
+        }
         let until_ns = Some(load.recorder.now_ns());
         if let Some(shells) = shells {
             shells.end(self.hosts).await?;
         } else if self.injection.is_some()
-            && let Err(why) = faults::end(&client).await
+            && let Err(why) = faults::end(client).await
         {
             timeline.event(format!("{why:#}"));
         }
@@ -342,7 +425,6 @@ impl Rehearsal<'_> {
                     .is_some_and(|id| self.serving().iter().all(|member| member.id != id)),
             });
         }
-        self.recover(evidence, stop, timeline).await?;
         Ok(early)
     }
 
@@ -377,50 +459,28 @@ impl Rehearsal<'_> {
         }
     }
 
-    /// Adds the time of each step when it has happened. Returns when a plan without a fault is done, or somebody has
-    /// ended the fault.
+    /// Checks the steps. Returns when a plan without a fault is done, or somebody has ended the fault.
     async fn follow(
         &self,
-        client: &holdfast_client::Client,
-        scripts: &Scripts,
-        first_leader: Option<u64>,
-        reached: &mut [Reached],
+        steps: &mut StepWatch<'_>,
+        load: &TestLoad,
         timeline: &LiveTimeline,
     ) -> Option<EarlyEnd> {
-        let begun = Instant::now();
-        let id = |id: Option<u64>| id.map(|id| id.to_string()).unwrap_or_default();
-        let first_leader = first_leader.or(self.members.leader);
-        let has_happened = async |step: &Step| {
-            let Ok(Ok(members)) = tokio::time::timeout(REQUEST_TIME, Members::find(client)).await
-            else {
-                return false;
-            };
-            let variables = [
-                ("nodes", members.all.len().to_string()),
-                ("sealed", members.sealed().len().to_string()),
-                ("leader", id(members.leader)),
-                ("first_leader", id(first_leader)),
-            ];
-            let leads = match step.leader {
-                Some(ExpectedLeader::New) => {
-                    members.leader.is_some() && members.leader != first_leader
-                }
-                Some(ExpectedLeader::Same) => members.leader == first_leader,
-                None => true,
-            };
-            leads && scripts.run(&step.until, &variables).await.is_ok()
-        };
+        let client = steps.client;
+        steps.begin(timeline);
+        // An isolation begins after its request has returned.
+        let mut awaited = self.affected.clone();
+        awaited.retain(|_| self.injection == Some(Injection::Isolate));
         let steps = async {
-            for ((number, step), reached) in (1..).zip(&self.plan.steps).zip(reached) {
-                timeline.event(format!("Waiting for step {number}: {}", step.what));
-                while !has_happened(step).await {
-                    tokio::time::sleep(STEP_TICK).await;
+            loop {
+                for sample in load.sampler.latest() {
+                    awaited.retain(|id| *id != sample.node || sample.state != NodeState::Down);
                 }
-                reached.after_ms = Some(millis(begun.elapsed()));
-                timeline.event(format!("Step {number} has happened"));
-            }
-            if self.plan.fault.is_some() {
-                std::future::pending::<()>().await;
+                let is_done = steps.check(awaited.is_empty(), timeline).await;
+                if is_done && self.plan.fault.is_none() {
+                    return;
+                }
+                tokio::time::sleep(if is_done { LASTING_TICK } else { STEP_TICK }).await;
             }
         };
         let ended = async {
@@ -515,7 +575,7 @@ pub(crate) async fn abort(
         NamespaceOwner::Rehearsal(plan) => Some(plan),
         NamespaceOwner::Nobody => None,
         NamespaceOwner::Other => {
-            crate::terminal::warn(FOREIGN_NAMESPACE);
+            warn(FOREIGN_NAMESPACE);
             None
         }
     };

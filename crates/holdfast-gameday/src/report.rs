@@ -60,8 +60,8 @@ fn compare(plan: &Plan, evidence: &mut Evidence) {
         let (holds, when) = match step.after_ms {
             Some(ms) => (Some(true), format!("after {}", time_text(ms))),
             None => (
-                evidence.aborted.is_none().then_some(false),
-                "did not happen".to_owned(),
+                (evidence.aborted.is_none() && !step.is_unknown).then_some(false),
+                step.error.as_deref().unwrap_or("did not happen").to_owned(),
             ),
         };
         evidence.verdicts.push(verdict(

@@ -18,6 +18,7 @@ use crate::cluster::Finding;
 use crate::connection::Connection;
 use crate::evidence::{Evidence, LiveTimeline, Reached, millis};
 use crate::plan::{Drill, Plan};
+use holdfast_client::CallError;
 use std::collections::BTreeMap;
 
 const NEEDS_SERVER: &str = "this machine runs Linux, and this program includes the server";
@@ -46,25 +47,46 @@ pub(crate) async fn findings(drill: Drill, context: &DrillContext<'_>) -> Vec<Fi
     findings
 }
 
-/// Runs the drill. The future is dropped at an interruption, and when the plan's time is over.
+/// Runs the drill. The future is dropped at an interruption, and when the plan's time is over. Once the drill has listed
+/// its steps, an error fails the next one, so that it is reported and recorded.
 pub(crate) async fn run(
     drill: Drill,
     context: &DrillContext<'_>,
+    evidence: &mut Evidence,
     timeline: &LiveTimeline,
-) -> anyhow::Result<Evidence> {
+) -> anyhow::Result<()> {
     #[cfg(not(target_os = "linux"))]
-    anyhow::bail!("this plan requires that {NEEDS_SERVER}");
+    let done: anyhow::Result<()> = Err(anyhow::anyhow!("this plan requires that {NEEDS_SERVER}"));
     #[cfg(target_os = "linux")]
-    match drill {
-        Drill::Restore => Box::pin(restore::run(context, timeline)).await,
-        Drill::QuorumLoss => Box::pin(quorum_loss::run(context, timeline)).await,
+    let done = match drill {
+        Drill::Restore => Box::pin(restore::run(context, evidence, timeline)).await,
+        Drill::QuorumLoss => Box::pin(quorum_loss::run(context, evidence, timeline)).await,
+    };
+    match (done, next_step(evidence)) {
+        (Err(why), Some(step)) if !is_denied(&why) => {
+            step.error = Some(format!("did not happen: {why:#}"));
+            Ok(())
+        }
+        (done, _) => done,
     }
 }
 
-fn reach(evidence: &mut Evidence, timeline: &LiveTimeline, what: &str) {
-    timeline.event(what);
-    let (what, after_ms) = (what.to_owned(), Some(millis(timeline.started.elapsed())));
-    evidence.steps.push(Reached { what, after_ms });
+/// A missing permission says nothing about the backup.
+fn is_denied(why: &anyhow::Error) -> bool {
+    why.downcast_ref().and_then(CallError::status) == Some(403)
+}
+
+fn next_step(evidence: &mut Evidence) -> Option<&mut Reached> {
+    evidence
+        .steps
+        .iter_mut()
+        .find(|step| step.after_ms.is_none())
+}
+
+fn reach_next(evidence: &mut Evidence, timeline: &LiveTimeline) {
+    let step = next_step(evidence).expect("a drill lists all its steps");
+    timeline.event(&step.what);
+    step.after_ms = Some(millis(timeline.started.elapsed()));
 }
 
 /// Tells people what to do, also with `--json`. The report does not get the text.

@@ -1,20 +1,26 @@
 //! The plan `quorum-loss`: a team recovers a throwaway cluster that has lost three of its five nodes.
 
 use super::throwaway::{Throwaway, ThrowawayNode};
-use super::{DrillContext, instruct, reach};
-use crate::evidence::{Evidence, LiveTimeline, millis, verdict};
+use super::{DrillContext, instruct, reach_next};
+use crate::evidence::{Evidence, LiveTimeline, Reached, millis, verdict};
 use anyhow::Context;
 use holdfast_client::{Client, Initialized, Request};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
 const SECRETS: u64 = 20;
+const STEPS: [&str; 3] = [
+    "The quorum is lost",
+    "A key holder has approved",
+    "Nodes 4 and 5 vote and serve",
+];
 const NOT_TESTED: &str = "Your own cluster and key shares, adding new nodes, and repeating writes that reached only the lost nodes.";
 
 pub(super) async fn run(
     context: &DrillContext<'_>,
+    evidence: &mut Evidence,
     timeline: &LiveTimeline,
-) -> anyhow::Result<Evidence> {
+) -> anyhow::Result<()> {
     let program = &context.connection.program;
     let (mut cluster, nodes) = Throwaway::start::<5>(program, "quorum-loss").await?;
     let keys = prepare(&mut cluster, &nodes).await?;
@@ -23,14 +29,15 @@ pub(super) async fn run(
     for node in lost {
         kill_process(Pid::from_raw(node.pid).context("no PID")?, Signal::KILL)?;
     }
-    let (lost_at, mut evidence) = (tokio::time::Instant::now(), Evidence::default());
+    let lost_at = tokio::time::Instant::now();
+    evidence.steps = STEPS.map(Reached::not_yet).into();
     instruct(
         "Step 1: make sure that the lost nodes stay off. The drill has killed nodes 1, 2 and 3 of 5.",
     );
     while approvals(&left).await.is_none() {
         cluster.pause().await?;
     }
-    reach(&mut evidence, timeline, "The quorum is lost");
+    reach_next(evidence, timeline);
     // Each command has the addresses, so that none can reach the cluster in the user's environment.
     let addresses = format!("--addr {},{}", fourth.api_addr, fifth.api_addr);
     let (name, first, second) = (program.display(), &*keys.keys[0], &*keys.keys[1]);
@@ -41,17 +48,17 @@ pub(super) async fn run(
     while approvals(&left).await.unwrap_or(0) == 0 && !is_recovered(&left[0]).await {
         cluster.pause().await?;
     }
-    reach(&mut evidence, timeline, "A key holder has approved");
+    reach_next(evidence, timeline);
     instruct(&format!(
         "Step 4: the second key holder approves it, with the practice share {second}\n  {name} ceremony {addresses}"
     ));
-    while !is_recovered(&left[0]).await {
+    while !is_recovered(&left[0]).await || !is_recovered(&left[1]).await {
         cluster.pause().await?;
     }
     left[0].write("secret/after", json!({ "n": 0 })).await?;
     evidence.rto_ms = Some(millis(lost_at.elapsed()));
-    reach(&mut evidence, timeline, "Nodes 4 and 5 vote and serve");
     let missing = count_missing(&left).await?;
+    reach_next(evidence, timeline);
     let summary = format!("{missing} of {SECRETS} from before the loss are missing on a survivor");
     evidence.verdicts = vec![verdict("secrets", Some(missing == 0), summary)];
     (evidence.nodes, evidence.writes) = (vec![1, 2, 3], SECRETS);
@@ -60,7 +67,7 @@ pub(super) async fn run(
     instruct(
         "In a real recovery, go on: check `holdfast operator members`, add nodes with `holdfast cluster invite`, and repeat lost changes.",
     );
-    Ok(evidence)
+    Ok(())
 }
 
 /// Initializes and unseals the cluster, and writes secrets that the last node has.

@@ -2,10 +2,10 @@
 
 use super::share_input::ShareInput;
 use super::throwaway::{Throwaway, ThrowawayNode};
-use super::{DrillContext, instruct, reach};
-use crate::evidence::{Evidence, LiveTimeline, millis, verdict};
+use super::{DrillContext, instruct, is_denied, reach_next};
+use crate::evidence::{Evidence, LiveTimeline, Reached, millis, verdict};
 use anyhow::{Context, ensure};
-use holdfast_client::{CallError, Client, FileBody, Request};
+use holdfast_client::{Client, FileBody, Request};
 use serde_json::Value as Json;
 use std::fs::File;
 use std::io::Write;
@@ -15,6 +15,13 @@ use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 const SNAPSHOT: &str = "sys/storage/raft/snapshot";
 /// Key holders' commands poll every second to learn the result.
 const LINGER: Duration = Duration::from_millis(1500);
+/// How far the cluster's clock may be ahead of this machine's.
+const CLOCK_SKEW: Duration = Duration::from_mins(1);
+const STEPS: [&str; 3] = [
+    "The backup is restored",
+    "Key holders have unsealed it",
+    "The copy is deleted",
+];
 const NOT_TESTED: &str = "Access to the backup without the cluster, logins, auto-unseal, keys in HSMs, joining further nodes, and moving clients.";
 
 pub(super) struct Backup {
@@ -89,29 +96,33 @@ fn time_of(text: &Json) -> Option<OffsetDateTime> {
 
 pub(super) async fn run(
     context: &DrillContext<'_>,
+    evidence: &mut Evidence,
     timeline: &LiveTimeline,
-) -> anyhow::Result<Evidence> {
+) -> anyhow::Result<()> {
     let backup = Backup::find(context).await?;
-    let mut evidence = Evidence {
-        facts: vec![("Backup".to_owned(), backup.location.clone())],
-        not_tested: vec![NOT_TESTED.to_owned()],
-        ..Evidence::default()
-    };
+    evidence.facts = vec![("Backup".to_owned(), backup.location.clone())];
+    evidence.not_tested = vec![NOT_TESTED.to_owned()];
     let program = &context.connection.program;
     let (mut throwaway, [node]) = Throwaway::start(program, "restore").await?;
+    evidence.steps = STEPS.map(Reached::not_yet).into();
     timeline.event(format!("Restoring {}", backup.location));
     let began = OffsetDateTime::now_utc();
     let saved = match backup.restore(&node.client()?).await {
         Ok(saved) => saved,
-        // A missing permission says nothing about the backup.
-        Err(why) if why.downcast_ref().and_then(CallError::status) == Some(403) => return Err(why),
+        Err(why) if is_denied(&why) => return Err(why),
         Err(why) => {
             evidence.verdicts = vec![verdict("backup", Some(false), format!("{why:#}"))];
-            return Ok(evidence);
+            return Ok(());
         }
     };
-    evidence.rpo_ms = Some((began - saved).try_into().map_or(0, millis));
-    reach(&mut evidence, timeline, "The backup is restored");
+    if saved > OffsetDateTime::now_utc() + CLOCK_SKEW {
+        timeline.event(
+            "The backup's age is unknown, because its time is in the future: check the clocks",
+        );
+    } else {
+        evidence.rpo_ms = Some((began - saved).try_into().map_or(0, millis));
+    }
+    reach_next(evidence, timeline);
     let input = ShareInput::open()?;
     let command = format!(
         "{} operator unseal --addr {}",
@@ -122,7 +133,7 @@ pub(super) async fn run(
         "Key holders: enter your shares here, one per line (hidden). Or, in another terminal on this machine:\n  {command}\n  {command} --key FILE"
     ));
     unseal(&mut throwaway, &node, &input, timeline).await?;
-    reach(&mut evidence, timeline, "Key holders have unsealed it");
+    reach_next(evidence, timeline);
     let file = node.data_dir.join("decrypted.json");
     let counts: RecordCounts = throwaway.await_file(&file).await?;
     evidence.rto_ms = Some(millis(timeline.started.elapsed()));
@@ -130,13 +141,18 @@ pub(super) async fn run(
         "{} decrypted, {} damaged, {} of deleted namespaces",
         counts.decrypted, counts.damaged, counts.erased
     );
+    timeline.event(format!("Records: {summary}"));
     let is_whole = counts.damaged == 0 && counts.decrypted > 0;
     evidence.verdicts = vec![verdict("records", Some(is_whole), summary)];
     tokio::time::sleep(LINGER).await;
     drop(throwaway);
-    ensure!(!file.exists(), "cannot delete {}", node.data_dir.display());
-    reach(&mut evidence, timeline, "The copy is deleted");
-    Ok(evidence)
+    ensure!(
+        matches!(node.data_dir.try_exists(), Ok(false)),
+        "cannot delete {}",
+        node.data_dir.display()
+    );
+    reach_next(evidence, timeline);
+    Ok(())
 }
 
 async fn unseal(
