@@ -1,5 +1,8 @@
 //! Checks that the steps of a plan happen in order, and that lasting conditions hold until the end.
 
+#[cfg(test)]
+mod tests;
+
 use crate::cluster::{Members, ask};
 use crate::connection::{REQUEST_TIME, Scripts, Unmet};
 use crate::evidence::{LiveTimeline, Reached, millis};

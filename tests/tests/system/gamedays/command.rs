@@ -131,6 +131,7 @@ async fn failover_is_proven_where_only_the_balancer_can_be_reached() {
     let file = stage.cluster.dir().join("report.html");
     let page = fs::read_to_string(&file).unwrap();
     assert!(page.contains("from 3 of 3 nodes") && page.contains("A crash"));
+    assert!(page.contains("Recovery time (RTO)") && !page.contains("Next write"));
     assert!(!page.contains("<i>") && !page.contains("hfs."));
     let hash = report["report_sha256"].as_str().unwrap();
     assert!(
@@ -307,11 +308,28 @@ async fn lost_write_forgotten_revocation_and_missed_objective_fail() {
         .await;
     assert_eq!(failed_checks(&report), ["revocation"]);
 
+    // The baseline holds only until the step runs, and nothing uses the blocked address.
     let strict = plan
         .replace("rto = '1m'", "rto = '0s'")
-        .replace("rm dropped", "true");
-    let report = stage.report(&stage.cluster.nodes[0].api, &strict, 1).await;
-    assert_eq!(failed_checks(&report), ["Recovery time (RTO)"]);
+        .replace(
+            "for = '1m'",
+            "for = '1s'\nlimit.failed = 0.9\nbaseline = 'test ! -e broken'\nsettings.address = ''",
+        )
+        .replace("rm dropped", "touch broken; holdfsat")
+        + "\nfault = { target = 'all', inject = 'block', keeps_serving = true, needs_attempt = true }";
+    let mut command = stage.plan(&stage.cluster.nodes[0].api, &strict);
+    command.args(["--set", &format!("address={}", free_address())]);
+    let done = command.output().await.unwrap();
+    let [text, stderr] = [&done.stdout, &done.stderr].map(|it| String::from_utf8_lossy(it));
+    assert_eq!(done.status.code(), Some(1), "{stderr}");
+    let report = serde_json::from_str(&text).unwrap();
+    assert_eq!(
+        failed_checks(&report),
+        ["baseline", "Recovery time (RTO)", "step 1"]
+    );
+    assert!(text.contains("no node tried") && text.contains("command not found"));
+    assert!(stderr.contains("holdfsat") && !text.contains("holdfsat"));
+    assert_eq!(command.output().await.unwrap().status.code(), Some(2));
     let kept = stage.cluster.root(1).get("sys/gameday/results").await.body;
     assert_eq!(
         [0, 1, 2].map(|at| &kept["data"]["results"][at]["verdict"]),
