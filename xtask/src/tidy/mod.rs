@@ -1,6 +1,7 @@
 //! Checks the repository's own rules in seconds: those that no compiler, linter or `cargo deny` checks.
 
 mod crates;
+mod failing_tests;
 mod graph;
 mod imports;
 mod output_files;
@@ -69,6 +70,7 @@ pub(crate) fn run(places: &Places) -> Result<String> {
     }
     let mut errors = graph::check(places)?;
     errors.extend(test_targets::check(&files));
+    errors.extend(failing_tests::check(&files));
     errors.extend(files.iter().flat_map(|(path, text)| check(path, text)));
     errors.iter().for_each(|error| eprintln!("  {error}"));
     ensure!(errors.is_empty(), "{} errors", errors.len());
