@@ -5,6 +5,8 @@ use crate::plan::{Fault, Plan};
 use crate::target::ClusterView;
 use anyhow::{Context, ensure};
 use holdfast_client::{CallError, Client, Consistency, Request};
+use holdfast_readiness::health::{ClusterHealth, NodeFault};
+use holdfast_wire::HaStatus;
 use serde::Serialize;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
@@ -126,8 +128,9 @@ pub(crate) struct Member {
     pub(crate) region: String,
     /// Whether it votes.
     pub(crate) voter: bool,
-    /// Whether it answers its peers and has caught up.
+    /// By the health model and by autopilot's settings.
     pub(crate) healthy: bool,
+    pub(crate) fault: Option<NodeFault>,
     pub(crate) sealed: bool,
     /// Whether it holds a read lease.
     pub(crate) read_lease: bool,
@@ -142,6 +145,7 @@ pub(crate) struct Members {
     pub(crate) cluster: String,
     pub(crate) cluster_id: String,
     pub(crate) leader: Option<u64>,
+    pub(crate) broken_links: Vec<(u64, u64)>,
 }
 
 /// The result of one check before a rehearsal.
@@ -168,29 +172,34 @@ impl Members {
         let listed = ask(client, "sys/ha-status").await?;
         let health = ask(client, "sys/storage/raft/autopilot/state").await?;
         let seal = ask(client, "sys/seal-status").await?;
+        let status: HaStatus =
+            holdfast_readiness::parse("sys/ha-status", &listed).map_err(anyhow::Error::msg)?;
+        let model = ClusterHealth::of(&status.nodes);
         let mut members = Self {
+            broken_links: model.broken_links(),
             cluster: text(&seal["cluster_name"]),
             cluster_id: text(&seal["cluster_id"]),
             ..Self::default()
         };
-        for node in listed["nodes"].as_array().into_iter().flatten() {
-            let id = node["node_id"].as_u64().context("a node has no id")?;
-            if node["active_node"] == json!(true) {
+        for (at, facts) in status.nodes.iter().enumerate() {
+            let (id, node) = (facts.node_id, &listed["nodes"][at]);
+            if facts.active_node {
                 members.leader = Some(id);
             }
             let server = &health["data"]["servers"][id.to_string()];
             members.all.push(Member {
                 id,
-                api: text(&node["api_address"]),
+                api: facts.api_address.clone(),
                 is_direct: false,
                 version: text(&node["version"])
                     .rsplit("+holdfast.")
                     .take(1)
                     .collect(),
-                region: text(&node["region"]),
-                voter: node["voter"] == json!(true),
-                healthy: server["healthy"] == json!(true),
-                sealed: node["sealed"] == json!(true),
+                region: facts.region.clone(),
+                voter: facts.voter,
+                healthy: server["healthy"] == json!(true) && model.fault(facts).is_none(),
+                sealed: facts.sealed != Some(false),
+                fault: model.fault(facts),
                 read_lease: node["read_lease"] == json!(true),
             });
         }
@@ -248,14 +257,22 @@ impl Members {
             None => Finding::new(false, "there is no leader"),
         }];
         findings.extend(self.all.iter().map(|member| {
-            let state = match (member.healthy, member.sealed) {
-                (true, false) => "healthy, caught up, unsealed",
-                (true, true) => "sealed",
-                (false, _) => "does not answer its peers, or has not caught up",
-            };
             let ok = member.healthy && !member.sealed;
+            let state = match member.fault {
+                _ if ok => "healthy, caught up, unsealed",
+                None | Some(NodeFault::Unreachable | NodeFault::Behind) => {
+                    "does not answer its peers, or has not caught up"
+                }
+                Some(fault) => fault.label(),
+            };
             Finding::new(ok, format!("node {}: {state}", member.id))
         }));
+        for (one, other) in &self.broken_links {
+            findings.push(Finding::new(
+                false,
+                format!("nodes {one} and {other} cannot reach each other"),
+            ));
+        }
         findings
     }
 
@@ -467,6 +484,7 @@ mod tests {
         three.all[0].sealed = true;
         three.all[1].healthy = false;
         three.leader = None;
-        assert_eq!(bad(&three), 3);
+        three.broken_links.push((2, 3));
+        assert_eq!(bad(&three), 4);
     }
 }

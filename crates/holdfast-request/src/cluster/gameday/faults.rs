@@ -8,7 +8,7 @@ use super::injector::{
 };
 use crate::base::Base;
 use crate::base::transactions::DEADLINE;
-use crate::cluster::status::member;
+use crate::cluster::status::{member, member_facts};
 use futures::future::join_all;
 use holdfast_barrier::{CommitError, Freshness, Name, Stored, Txn};
 use holdfast_connectors::outbound::HostPort;
@@ -16,6 +16,7 @@ use holdfast_contract::{
     Field, FieldKind, Fields, Guard, Method, NodeAction, Operation, Refusal, Reply, Route, mounts,
 };
 use holdfast_machine::ReplicaStatus;
+use holdfast_readiness::health::ClusterHealth;
 use holdfast_types::{Class, NamespaceId, NodeId, rfc3339};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -28,6 +29,8 @@ use tokio::time::Instant;
 const FAULT_TIME_MAX: Duration = Duration::from_secs(125 * 60);
 /// Maximum number of concurrent faults per node.
 const FAULTS_MAX: usize = 8;
+/// Time in which the views of all members are renewed.
+const VIEWS_WAIT: Duration = Duration::from_secs(2);
 /// Maximum length of a blocked address.
 const ADDRESS_BYTES_MAX: usize = 260;
 
@@ -193,7 +196,9 @@ async fn check_address(address: &str, status: &ReplicaStatus) -> Result<(), Refu
     Ok(())
 }
 
+/// The probes are newer than the health model, but do not show links or disks.
 fn check_quorum(
+    base: &Base,
     status: &ReplicaStatus,
     states: &InjectorStates,
     orders: &[FaultOrder],
@@ -213,11 +218,23 @@ fn check_quorum(
             "the fault would cost the quorum: {count} of {all} voters would remain, without those that are isolated, down or lagging"
         )));
     }
+    let (mut members, mut lost) = (member_facts(&base.barrier, status), Vec::new());
+    for one in &mut members {
+        match remaining(NodeId(one.node_id)) {
+            Some(state) => one.sealed = Some(state.is_sealed),
+            None => lost.push(one.node_id),
+        }
+    }
     if left.iter().all(|state| state.is_sealed) {
         let text = "the fault would leave only sealed voters; unseal them first";
         return Err(Refusal::Invalid(text.to_owned()));
     }
-    Ok(())
+    match ClusterHealth::of(&members).without(&lost).reason {
+        Some(reason) => Err(Refusal::Invalid(format!(
+            "the fault would stop writes: {reason}"
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Returns the committed orders; `None` if another fault was committed since the nodes were asked.
@@ -238,7 +255,7 @@ async fn commit(
     };
     let orders: Vec<_> = before.iter().filter(may_run).chain(&new).cloned().collect();
     if request.address.is_none() {
-        check_quorum(&status, &states, &orders)?;
+        check_quorum(base, &status, &states, &orders)?;
     }
     let (record, mut is_unchanged) = (FaultOrders { orders }, false);
     base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
@@ -259,6 +276,17 @@ pub(crate) async fn begin(
 ) -> Result<Reply, Refusal> {
     let status = base.barrier.replica().status();
     let request = FaultRequest::parse(fields, &status).await?;
+    // The views are a ping old, so they may still show the previous fault.
+    let is_safe = || {
+        let members = member_facts(&base.barrier, &base.barrier.replica().status());
+        ClusterHealth::of(&members)
+            .without(&Vec::from_iter(request.nodes.iter().copied()))
+            .can_stop
+    };
+    let deadline = Instant::now() + VIEWS_WAIT;
+    while request.address.is_none() && !is_safe() && Instant::now() < deadline {
+        tokio::time::sleep(VIEWS_WAIT / 20).await;
+    }
     let tell = |order: FaultOrder| async move {
         let (to, text) = (NodeId(order.node), serde_json::to_vec(&order).ok()?);
         let text = base
