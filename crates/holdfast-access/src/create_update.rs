@@ -4,63 +4,8 @@
 //! another one overrides or completes it.
 
 use crate::policy::{Capability, Pattern, Policy, Rule};
-use serde::{Deserialize, Serialize};
+pub use holdfast_wire::{AffectedRule, CreateUpdateStatus, SwitchEffect, SwitchedRoute};
 use std::collections::BTreeMap;
-
-/// `create_update` in the response of `sys/migration`. While the setting is on, its lists are empty.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct CreateUpdateStatus {
-    /// The value of the setting.
-    pub as_vault: bool,
-    /// Whether all nodes support the setting.
-    pub can_switch: bool,
-    /// The routes on which the cluster differs from Vault.
-    pub routes: Vec<SwitchedRoute>,
-    /// The rules of all namespaces that turning the setting on affects.
-    pub affected: Vec<AffectedRule>,
-    /// False if there may be more such rules.
-    pub complete: bool,
-}
-
-/// A route on which the setting decides the capability of a first write.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct SwitchedRoute {
-    /// The type of its mount, after `auth/` for an auth method.
-    pub kind: String,
-    /// Its pattern within the mount.
-    pub pattern: String,
-    /// Whether Vault requires `create` for a first write, or else `update`.
-    pub vault_requires_create: bool,
-}
-
-/// What turning the setting on does to the first writes of a rule.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum SwitchEffect {
-    /// The rule begins to allow them.
-    Wider,
-    /// The rule no longer allows them.
-    Narrower,
-    /// They no longer need one of the factors of its control group.
-    ApprovalBypassed,
-    /// They need a further factor.
-    ApprovalAdded,
-}
-
-/// One effect of the setting on one rule.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct AffectedRule {
-    /// The namespace of the policy, with a trailing slash; empty for the root namespace.
-    pub namespace: String,
-    /// The name of the policy.
-    pub policy: String,
-    /// The pattern of the rule.
-    pub path: String,
-    /// The effect.
-    pub effect: SwitchEffect,
-    /// The first route with this effect, relative to the namespace.
-    pub route: String,
-}
 
 /// The switched routes of some mounts by their full patterns, each with `vault_requires_create`.
 #[derive(Default)]

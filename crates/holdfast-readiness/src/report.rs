@@ -91,7 +91,7 @@ impl Checked {
 type Rule = fn(&Facts, &mut Checked) -> Fact<()>;
 
 /// All checks. Among findings of the same weight, the first ones are shown first. `tidy` demands a test in which each fails.
-const RULES: [(&str, Rule); 21] = [
+const RULES: [(&str, Rule); 22] = [
     ("voters", rules_of_quorum::voters),
     ("nodes", rules_of_quorum::nodes),
     ("disks", rules_of_nodes::disks),
@@ -112,6 +112,7 @@ const RULES: [(&str, Rule); 21] = [
     ("configuration files", rules_of_settings::files),
     ("read leases", rules_of_nodes::read_leases),
     ("versions", rules_of_nodes::versions),
+    ("policies", rules::policies),
     ("game days", rehearsals::game_days),
 ];
 

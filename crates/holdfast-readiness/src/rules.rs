@@ -4,7 +4,7 @@ use crate::facts::{Fact, Facts, Unknown};
 use crate::report::{Checked, Weight};
 use crate::rules_of_quorum::faults;
 use holdfast_sanitize::shell_word;
-use holdfast_wire::{AuditDevice, HolderCustody, UnrevokedLeases};
+use holdfast_wire::{AuditDevice, HolderCustody, SwitchEffect, UnrevokedLeases};
 
 const HOUR_S: i64 = 60 * 60;
 const ROOT_ONLY: &str = "this version of the server examines only the root namespace";
@@ -237,6 +237,58 @@ pub(crate) fn leases(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     Ok(())
 }
 
+/// Lists what the cluster setting `vault_create_update` would change.
+pub(crate) fn policies(facts: &Facts, checked: &mut Checked) -> Fact<()> {
+    let Ok(migration) = facts
+        .migration
+        .as_ref()
+        .map_err(|why| checked.skip_harmless(why))
+    else {
+        return Ok(());
+    };
+    let Some(status) = &migration.create_update else {
+        checked.skip_harmless("this version of the server lacks the setting vault_create_update");
+        return Ok(());
+    };
+    if !status.as_vault {
+        let first = if status.can_switch {
+            ""
+        } else {
+            "upgrade all nodes, then "
+        };
+        checked.add(
+            Weight::Advice,
+            format!("`create` and `update` differ from Vault on {} routes (affected rules: {})", status.routes.len(), status.affected.len()),
+            "policies that were written for Vault allow other first writes",
+            format!("review the affected rules, then {first}holdfast cluster settings --vault-create-update true"),
+        );
+    }
+    for rule in &status.affected {
+        let why = match rule.effect {
+            SwitchEffect::Wider => "it would begin to allow first writes",
+            SwitchEffect::Narrower => "it would no longer allow first writes",
+            SwitchEffect::ApprovalBypassed => "first writes would bypass its control group",
+            SwitchEffect::ApprovalAdded => "first writes would need a further approval",
+        };
+        let what = format!(
+            "vault_create_update affects the rule {:?} of policy {}{} on {}",
+            rule.path, rule.namespace, rule.policy, rule.route
+        );
+        checked.add(
+            Weight::Advice,
+            what,
+            why,
+            "name both capabilities in the rule, or neither",
+        );
+    }
+    if !status.complete {
+        checked.skip_harmless(
+            "there are too many policies to list all rules that vault_create_update affects",
+        );
+    }
+    Ok(())
+}
+
 pub(crate) fn jobs(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     let jobs = facts.jobs.as_ref()?;
     if jobs.includes_child_namespaces != Some(true) {
@@ -293,6 +345,9 @@ fn schedules(facts: &Facts, checked: &mut Checked) -> Fact<()> {
                 let hours = age_s / HOUR_S;
                 format!("The last verified snapshot of schedule {name} is {hours} hours old")
             }
+            Some(_) if status.last_snapshot_predates_rekey == Some(true) => format!(
+                "The last snapshot of schedule {name} needs the key shares from before a rekey"
+            ),
             Some(_) => continue,
         };
         let fix = match error.starts_with("paused") {

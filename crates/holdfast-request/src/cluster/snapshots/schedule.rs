@@ -5,6 +5,7 @@ use holdfast_connectors::aws::{Key, s3::Bucket};
 use holdfast_contract::{Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route};
 use holdfast_types::rfc3339;
 use holdfast_types::{Class, NamespaceId};
+use holdfast_wire::{ScheduleConfig, ScheduleStatus, response};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
@@ -372,12 +373,19 @@ fn known(ctx: &mut Context<'_>, call: &Call) -> Result<Arc<Schedule>, Refusal> {
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let schedule = known(ctx, call)?;
+    let storage_type = if schedule.bucket.is_some() {
+        "aws-s3"
+    } else {
+        "local"
+    };
+    let facts = ScheduleConfig {
+        interval: schedule.interval_s,
+        storage_type: storage_type.to_owned(),
+    };
     let mut data = json!({
-        "interval": schedule.interval_s,
         "retain": schedule.retain,
         "path_prefix": schedule.path_prefix,
         "file_prefix": schedule.file_prefix,
-        "storage_type": if schedule.bucket.is_some() { "aws-s3" } else { "local" },
     });
     if let Some(bucket) = &schedule.bucket {
         data["aws_s3_bucket"] = bucket.name.as_str().into();
@@ -389,7 +397,7 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         data["aws_s3_enable_kms"] = (bucket.encryption == "aws:kms").into();
         data["aws_s3_kms_key"] = bucket.kms_key.as_str().into();
     }
-    Ok(Reply::json(data))
+    Ok(Reply::json(response(&facts, data)))
 }
 
 /// Whether a character needs no encoding in names of files.
@@ -573,19 +581,22 @@ fn read_status(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         ms => rfc3339(ms).into(),
     };
     let saved = status.saved.as_ref();
-    Ok(Reply::json(json!({
+    let facts = ScheduleStatus {
+        last_snapshot_time: saved.map(|saved| rfc3339(saved.time_ms)),
+        last_snapshot_error: status.error.clone(),
+        last_retention_warning: warning,
+        last_snapshot_predates_rekey: Some(status.predates_rekey(ctx.txn)?),
+    };
+    let displayed = json!({
         "consecutive_errors": status.failures,
         "snapshot_start": time(status.running_ms),
         "snapshot_url": status.running_url,
         "last_snapshot_start": time(status.start_ms),
         "last_snapshot_end": time(status.end_ms),
-        "last_snapshot_error": status.error,
-        "last_retention_warning": warning,
         "last_snapshot_url": saved.map_or("", |saved| saved.url.as_str()),
-        "last_snapshot_time": time(saved.map_or(0, |saved| saved.time_ms)),
         "last_snapshot_index": saved.map(|saved| saved.index),
         "last_snapshot_records": saved.map(|saved| saved.records),
-        "last_snapshot_predates_rekey": status.predates_rekey(ctx.txn)?,
         "next_snapshot_start": time(status.due_ms(ctx.txn)?),
-    })))
+    });
+    Ok(Reply::json(response(&facts, displayed)))
 }

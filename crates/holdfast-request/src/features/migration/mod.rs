@@ -17,6 +17,7 @@ use crate::base::suspension::{self, LastRun};
 use holdfast_barrier::{FormatGate, Name, ScanGuard, TxnError};
 use holdfast_contract::{Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route};
 use holdfast_types::{Class, NamespaceId, rfc3339};
+use holdfast_wire::{MigrationStatus, response};
 use serde_json::json;
 use zeroize::Zeroizing;
 
@@ -197,21 +198,26 @@ fn finished_name(source: &str) -> Name {
 
 fn status(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
-    let mut shown = match migration::load(ctx.txn)? {
-        None => json!({ "state": "none" }),
-        Some(known) => json!({
-            "state": if known.is_finishing { "finishing" } else { "running" },
-            "source": known.source,
-            "index": known.index,
-            "start_time": rfc3339(known.started_ms),
-        }),
+    let (state, mut shown) = match migration::load(ctx.txn)? {
+        None => ("none", json!({})),
+        Some(known) => (
+            if known.is_finishing {
+                "finishing"
+            } else {
+                "running"
+            },
+            json!({ "source": known.source, "index": known.index, "start_time": rfc3339(known.started_ms) }),
+        ),
     };
     if let Some(run) = suspension::last_run(ctx.txn)? {
         shown["last_run"] = run.outcome.into();
         shown["suspended"] = run.suspended.into();
     }
-    shown["create_update"] = json!(create_update::status(ctx.txn, ctx.kinds)?);
-    Ok(Reply::json(shown))
+    let facts = MigrationStatus {
+        state: state.to_owned(),
+        create_update: Some(create_update::status(ctx.txn, ctx.kinds)?),
+    };
+    Ok(Reply::json(response(&facts, shown)))
 }
 
 /// The first transaction ends the hold. The work that waited is still due, so the leader finds it.

@@ -267,3 +267,22 @@ async fn alerts_fire_for_neglected_secrets() {
         &after.replace("given_up", "forgotten"),
     );
 }
+
+#[tokio::test]
+async fn rules_that_vaults_capabilities_would_widen_are_listed() {
+    let cluster = TestCluster::open().await;
+    cluster
+        .post("sys/mounts/pki", json!({ "type": "pki" }))
+        .await;
+    cluster
+        .token_with(r#"path "pki/roles/*" { capabilities = ["update"] }"#)
+        .await;
+    assert!(check(&cluster, "").await.passed.contains(&"policies"));
+    cluster
+        .post(
+            "sys/cluster/settings",
+            json!({ "vault_create_update": false }),
+        )
+        .await;
+    assert_rule_fails("policies", Weight::Advice, "pki/roles/*", &cluster).await;
+}
