@@ -2,6 +2,7 @@
 
 use crate::database_servers::DatabaseServer;
 use crate::everything;
+use crate::verdicts::{assert_rule_fails, operator};
 use holdfast_client::{Client, Token};
 use holdfast_tests::{Cluster, Http, binary, client_program, eventually};
 use serde_json::json;
@@ -74,6 +75,12 @@ impl Writer {
 }
 
 async fn upgrade(cluster: &mut Cluster, id: usize, writers: &[Writer]) {
+    let (code, said) = operator(
+        cluster,
+        &cluster.keys.root_token,
+        &format!("members can-stop {id}"),
+    );
+    assert_eq!(code, 0, "{said}");
     for writer in writers {
         writer.is_busy.store(true, Ordering::Relaxed);
     }
@@ -152,6 +159,10 @@ async fn upgrade_under_load(stored: Stored, timing: &str) {
     if stored == Stored::BeforeTheUpgrade {
         upgrade(&mut cluster, first, &writers).await;
     }
+    let report = assert_rule_fails("versions", "different versions", &cluster)
+        .await
+        .to_string();
+    assert!(!report.contains("unexpected response"), "{report}");
     upgrade(&mut cluster, second, &writers).await;
 
     // An old node also follows a new leader.
@@ -183,6 +194,11 @@ async fn upgrade_under_load(stored: Stored, timing: &str) {
     switch().await.expect(200);
     writers[0].makes_progress().await;
     stop.store(true, Ordering::Relaxed);
+    assert_written_once(&cluster, writers).await;
+    everything::verify(&cluster.root(last), &checks).await;
+}
+
+async fn assert_written_once(cluster: &Cluster, writers: [Writer; 3]) {
     for writer in writers {
         writer.task.await.expect("no write fails");
         let other = cluster.root(writer.node % 3 + 1);
@@ -194,5 +210,4 @@ async fn upgrade_under_load(stored: Stored, timing: &str) {
             assert_eq!(secret["metadata"]["version"], 1, "written once");
         }
     }
-    everything::verify(&cluster.root(last), &checks).await;
 }

@@ -17,12 +17,13 @@ pub(super) fn check(files: &BTreeMap<String, String>) -> Vec<String> {
     let code: String = lines.flat_map(str::split_whitespace).collect();
     let mut errors = Vec::new();
     for path in files.keys() {
-        let Some(calls) = calls_for_steps(files, path) else {
+        let Some(mut calls) = calls_for_steps(files, path) else {
             errors.push(format!(
                 "{path}: its drill has no `const STEPS` in {DRILLS}"
             ));
             continue;
         };
+        calls.extend(calls_for_rules(path, &files[path]));
         let missing = calls
             .iter()
             .filter(|call| !code.contains(&call.replace(' ', "")));
@@ -32,6 +33,24 @@ pub(super) fn check(files: &BTreeMap<String, String>) -> Vec<String> {
         );
     }
     errors
+}
+
+/// The start of the assertion for each rule of `operator check`, and each alert, in a file.
+fn calls_for_rules(path: &str, text: &str) -> Vec<String> {
+    if path.starts_with("cluster-config/monitoring/") {
+        let alerts = text.lines().filter_map(|line| line.split_once("- alert: "));
+        return alerts
+            .map(|(_, name)| format!("assert_fires(\"{name}\","))
+            .collect();
+    }
+    let table = text
+        .split_once("[(&str, Rule);")
+        .filter(|_| path.starts_with("crates/holdfast-readiness/"));
+    let table = table.and_then(|(_, rest)| rest.split("];").next());
+    let names = table.unwrap_or_default().split('"').skip(1).step_by(2);
+    names
+        .map(|name| format!("assert_rule_fails(\"{name}\","))
+        .collect()
 }
 
 /// If the file is a built-in plan, the start of the assertion for each step. `None` if the steps cannot be counted.
@@ -57,6 +76,26 @@ fn calls_for_steps(files: &BTreeMap<String, String>, path: &str) -> Option<Vec<S
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn shipped_rules_and_alerts_need_their_tests() {
+        for (path, call) in [
+            (
+                "crates/holdfast-readiness/src/report.rs",
+                "assert_rule_fails(\"key shares\",",
+            ),
+            (
+                "cluster-config/monitoring/rules.yml",
+                "assert_fires(\"HoldfastNoLeader\",",
+            ),
+        ] {
+            let text = std::fs::read_to_string(format!("{}/../{path}", env!("CARGO_MANIFEST_DIR")));
+            let mut files = BTreeMap::from([(path.to_owned(), text.unwrap())]);
+            let untested = check(&files).len();
+            files.insert("a/tests.rs".to_owned(), call.to_owned());
+            assert_eq!(check(&files).len() + 1, untested, "{path}");
+        }
+    }
 
     #[test]
     fn step_without_a_failing_test_is_found() {

@@ -160,6 +160,9 @@ fn check_line(path: &str, line: &str, near: &[&str]) -> Option<&'static str> {
     if has(&["unsafe_code"]) && !may_be_unsafe {
         return Some("`unsafe` is allowed only in holdfast-memory, the shim and for Windows");
     }
+    if path.starts_with("crates/holdfast-wire/") && has(&["#[serde("]) && has(&["default"]) {
+        return Some("a missing fact must be an error; use `Option` if an older release lacks it");
+    }
     if line.starts_with("#[path") {
         return Some("includes a file from elsewhere; move the module, or make it a crate");
     }
@@ -197,6 +200,7 @@ mod tests {
     fn violations_are_found() {
         for (path, text) in [
             ("notes.txt", ""),
+            ("crates/holdfast-wire/a.rs", "//! A.\n#[serde(default)]\n"),
             ("crates/holdfast-cli/src/a.rs", "//! A.\nfs::write(a, b)\n"),
             ("crates/a/src/a.rs", "use std::fs;\n"),
             ("crates/a/src/util.rs", "//! A.\n"),
