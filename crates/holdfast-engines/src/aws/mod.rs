@@ -56,7 +56,7 @@ static REQUEST: [Field; 5] = [
     ),
     text(
         "role_session_name",
-        "Name of the session in AWS's logs; by default a random one.",
+        "Name of the session in AWS's logs; by default from `username_template`, as for an IAM user.",
     ),
     duration("ttl", "TTL of STS credentials; at least 15 minutes."),
 ];
