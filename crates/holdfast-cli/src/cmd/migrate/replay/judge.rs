@@ -98,7 +98,7 @@ async fn root_tokens(session: &Session) -> Result<(), Verdict> {
     if elements(&access["tokens"]).iter().any(has_moved) {
         return Ok(());
     }
-    let outcome = if access["complete"] == true {
+    let outcome = if access["tokens_complete"] == true {
         Refused
     } else {
         Unjudged
