@@ -227,11 +227,15 @@ impl Guide {
         self.open("admin/checklist").await;
         browser.screenshot("checklist").await;
         let passed = browser.text("[data-fact='Passed'] dd").await;
-        for check in ["voters", "key shares", "root tokens", "audit"] {
+        for check in ["voters", "key shares", "root tokens"] {
             assert!(passed.contains(check), "{check}: {passed}");
         }
         // Only the other nodes know this about themselves.
-        assert!(!passed.contains("certificates"), "{passed}");
+        for check in ["certificates", "audit"] {
+            assert!(!passed.contains(check), "{check}: {passed}");
+        }
+        let page = browser.text("main").await;
+        assert!(!page.contains("audit device"), "{page}");
         browser
             .wait_for("main", "only on the nodes' own disks")
             .await;
