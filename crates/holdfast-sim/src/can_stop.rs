@@ -114,7 +114,8 @@ pub(crate) async fn check(cluster: &Cluster) -> Result<bool, String> {
     if let Some(leader) = cluster.leader().filter(|_| rng.percent(70)) {
         ids.sort_by_key(|id| *id != leader);
     }
-    for asked in ids.iter().rev() {
+    let mut answers = Vec::new();
+    for asked in &ids {
         let members = members(cluster, *asked).await.unwrap_or_default();
         let (health, mut stopped) = (ClusterHealth::of(&members), Vec::new());
         for id in &ids {
@@ -123,9 +124,11 @@ pub(crate) async fn check(cluster: &Cluster) -> Result<bool, String> {
                 stopped.pop();
             }
         }
-        if stopped.is_empty() {
-            continue;
-        }
+        let boldness: Vec<bool> = ids.iter().map(|id| stopped.contains(id)).collect();
+        answers.extend((!stopped.is_empty()).then_some((boldness, asked, stopped)));
+    }
+    // A node at a broken link allows less than the others, so its answer would test little.
+    if let Some((_, asked, stopped)) = answers.into_iter().max() {
         let verdict = format!("with {faults}, node {asked} lets nodes {stopped:?} stop");
         cluster.trace.event(&verdict);
         stopped.iter().for_each(|id| cluster.kill(*id));
