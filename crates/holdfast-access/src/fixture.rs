@@ -151,10 +151,11 @@ impl TestNode {
                 .txn()
                 .scan_ordered(NS, class, u64::MAX, 10_000, ScanGuard::PointInTime)
                 .unwrap()
+                .batch()
                 .len();
         }
         self.txn()
-            .count_below(&Name::new(NS, class), 10_000, ScanGuard::PointInTime)
+            .count_below(&Name::new(NS, class), ScanGuard::PointInTime)
             .unwrap()
     }
 

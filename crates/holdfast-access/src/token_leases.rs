@@ -75,7 +75,7 @@ impl TokenLeases {
     /// # Errors
     /// As [`TokenLease::revoke`].
     pub fn of(txn: &mut Txn, namespace: NamespaceId) -> Result<Self, TxnError> {
-        let methods = mounts::some_within(txn, namespace, "auth/", usize::MAX)?.into_iter();
+        let methods = mounts::committed_within(txn, namespace, "auth/")?.into_iter();
         Ok(Self {
             namespace,
             paths: methods.map(|mount| (mount.id, mount.path)).collect(),
@@ -154,15 +154,10 @@ impl TokenLeases {
         if depth > TOKEN_DEPTH_MAX {
             return Err(TxnError::Corrupt("token"));
         }
-        let mut found = txn.read_below::<TokenRecord>(
-            &token_name(key),
-            &mut Vec::new(),
-            1,
-            ScanGuard::PointInTime,
-        )?;
-        let is_valid = match found.pop() {
-            Some((_, record)) if record.state == State::Orphaning => true,
-            Some((_, record)) if record.is_valid_at(txn.now_ms()) => {
+        let found = txn.read_any::<TokenRecord>(&token_name(key), ScanGuard::PointInTime)?;
+        let is_valid = match found {
+            Some(record) if record.state == State::Orphaning => true,
+            Some(record) if record.is_valid_at(txn.now_ms()) => {
                 self.has_valid_children(txn, record.parent.as_deref(), depth + 1)?
             }
             _ => false,

@@ -10,16 +10,19 @@ use crate::token::{
     TokenRecord, by_accessor, children_name, find as find_anywhere, is_anchor, load, mount_anchor,
     revoke, token_key, tokens_name, user_anchor, validate,
 };
-use holdfast_barrier::{ScanGuard, Txn, TxnError};
-use holdfast_contract::{Context, Refusal};
+use holdfast_barrier::{Bounded, ScanGuard, Txn, TxnError};
+use holdfast_contract::{Context, Refusal, Reply};
 use holdfast_lease::limits::role_of;
 use holdfast_types::limits::TOKEN_DEPTH_MAX;
 use holdfast_types::{MountId, NamespaceId};
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// Maximum number of tokens examined per token search or count; the result is then incomplete.
+/// Maximum number of tokens examined by a policy preview; the result is then incomplete.
 const EXAMINED_MAX: usize = 100_000;
+/// Number of tokens that other searches examine per transaction.
+const EXAMINED_AT_ONCE: usize = 10_000;
 const PAGE: usize = 1_000;
 
 /// Revokes all tokens of a user for whom [`create_user_root`] was called.
@@ -103,66 +106,107 @@ pub fn key_of_accessor(
     Ok(validate(txn, key)?.map(|valid| valid.key))
 }
 
-/// Up to `limit` valid tokens of a namespace for which `wanted` returns true, by keyed hash. Returns whether these are
-/// all.
+/// Token records by keyed hash.
+pub type TokenRecords = BTreeMap<String, Arc<TokenRecord>>;
+
+#[derive(Clone, Default)]
+struct TokenSearch {
+    cursor: Vec<u8>,
+    found: TokenRecords,
+}
+
+impl TokenSearch {
+    /// Examines the next tokens. Breaks at the last one, and when more than `limit` are wanted.
+    fn examine(
+        mut self,
+        ctx: &mut Context<'_>,
+        count: usize,
+        limit: usize,
+        wanted: impl Fn(&TokenRecord) -> bool,
+    ) -> Result<ControlFlow<Bounded<TokenRecords>, Self>, TxnError> {
+        for _ in 0..count / PAGE {
+            let page = ctx.txn.read_below::<TokenRecord>(
+                &tokens_name(),
+                &mut self.cursor,
+                PAGE,
+                ScanGuard::PointInTime,
+            )?;
+            let is_last = page.len() < PAGE;
+            for (key, record) in page {
+                if record.namespace != ctx.namespace || record.is_batch() || !wanted(&record) {
+                    continue;
+                }
+                let Some(valid) = Txn::unverified(ctx.txn, |txn| validate(txn, key))? else {
+                    continue;
+                };
+                if self.found.len() == limit {
+                    return Ok(ControlFlow::Break(Bounded::Part(self.found)));
+                }
+                self.found.insert(valid.key, valid.record);
+            }
+            if is_last {
+                return Ok(ControlFlow::Break(Bounded::All(self.found)));
+            }
+        }
+        Ok(ControlFlow::Continue(self))
+    }
+}
+
+/// Up to `limit` valid tokens of the namespace that are `wanted`. While tokens are left to examine, the handler must
+/// return the reply in `Continue`, and is called again.
 ///
 /// # Errors
 /// When the state cannot be read.
 pub fn search(
-    txn: &mut Txn,
-    namespace: NamespaceId,
+    ctx: &mut Context<'_>,
     limit: usize,
     wanted: impl Fn(&TokenRecord) -> bool,
-) -> Result<(BTreeMap<String, Arc<TokenRecord>>, bool), TxnError> {
-    let mut found = BTreeMap::new();
-    let mut cursor = Vec::new();
-    for _ in 0..EXAMINED_MAX / PAGE {
-        let page = txn.read_below::<TokenRecord>(
-            &tokens_name(),
-            &mut cursor,
-            PAGE,
-            ScanGuard::PointInTime,
-        )?;
-        let is_last = page.len() < PAGE;
-        for (key, record) in page {
-            if record.namespace != namespace || record.is_batch() || !wanted(&record) {
-                continue;
-            }
-            if found.len() == limit {
-                return Ok((found, false));
-            }
-            found.extend(validate(txn, key)?.map(|valid| (valid.key, valid.record)));
-        }
-        if is_last {
-            return Ok((found, true));
-        }
-    }
-    Ok((found, false))
+) -> Result<ControlFlow<Bounded<TokenRecords>, Reply>, TxnError> {
+    let search: TokenSearch = ctx.progress().unwrap_or_default();
+    Ok(search
+        .examine(ctx, EXAMINED_AT_ONCE, limit, wanted)?
+        .map_continue(Reply::again_with))
 }
 
-/// The number of tokens that an auth method has issued; with a role, in the form of [`role_of`], only those of its logins. Stops
-/// at a limit.
+/// Like [`search`], within one transaction.
+///
+/// # Errors
+/// When the state cannot be read.
+pub fn search_once(
+    ctx: &mut Context<'_>,
+    limit: usize,
+    wanted: impl Fn(&TokenRecord) -> bool,
+) -> Result<Bounded<TokenRecords>, TxnError> {
+    Ok(
+        match TokenSearch::default().examine(ctx, EXAMINED_MAX, limit, wanted)? {
+            ControlFlow::Break(found) => found,
+            ControlFlow::Continue(search) => Bounded::Part(search.found),
+        },
+    )
+}
+
+/// The number of tokens that an auth method has issued; with a role, in the form of [`role_of`], only those of its logins.
 ///
 /// # Errors
 /// When the state cannot be read.
 pub fn count_issued(txn: &mut Txn, mount: MountId, role: Option<&str>) -> Result<u64, TxnError> {
     let Some(role) = role else {
         let issued = children_name(&mount_anchor(mount));
-        let mut count = 0;
-        for key in txn.some_below(&issued, EXAMINED_MAX, ScanGuard::SoftLimit)? {
-            count += if is_anchor(&key) {
-                txn.count_below(&children_name(&key), EXAMINED_MAX, ScanGuard::SoftLimit)?
-            } else {
-                1
-            };
-            if count >= EXAMINED_MAX {
-                break;
+        let (mut count, mut cursor) = (0, Vec::new());
+        while let page @ [_, ..] =
+            &txn.next_below(&issued, &mut cursor, PAGE, ScanGuard::SoftLimit)?[..]
+        {
+            for key in page.iter().flatten() {
+                count += match is_anchor(key) {
+                    true => txn.count_below(&children_name(key), ScanGuard::SoftLimit)?,
+                    false => 1,
+                };
             }
         }
         return Ok(u64::try_from(count).unwrap_or(u64::MAX));
     };
     let (mut count, mut cursor) = (0, Vec::new());
-    for _ in 0..EXAMINED_MAX / PAGE {
+    loop {
         let page =
             txn.read_below::<TokenRecord>(&tokens_name(), &mut cursor, PAGE, ScanGuard::SoftLimit)?;
         let issuers = page.iter().filter_map(|(_, record)| record.issuer.as_ref());
@@ -175,8 +219,7 @@ pub fn count_issued(txn: &mut Txn, mount: MountId, role: Option<&str>) -> Result
     Ok(count)
 }
 
-/// The records of valid tokens, given by their keyed hashes, and of their descendants, at most `limit`. Returns whether
-/// these are all.
+/// The records of valid tokens, given by their keyed hashes, and of their descendants, at most `limit`.
 ///
 /// # Errors
 /// When the state cannot be read.
@@ -184,24 +227,28 @@ pub fn with_descendants(
     txn: &mut Txn,
     keys: Vec<String>,
     limit: usize,
-) -> Result<(BTreeMap<String, Arc<TokenRecord>>, bool), TxnError> {
+) -> Result<Bounded<TokenRecords>, TxnError> {
     let now_ms = txn.now_ms();
     let mut found = BTreeMap::new();
-    let mut next = keys;
+    let (mut next, mut is_all) = (keys, true);
     while let Some(key) = next.pop() {
         if found.contains_key(&key) {
             continue;
         }
-        let Some(record) = load(txn, &key)?.filter(|record| record.is_valid_at(now_ms)) else {
+        let record = Txn::unverified(txn, |txn| load(txn, &key))?;
+        let Some(record) = record.filter(|record| record.is_valid_at(now_ms)) else {
             continue;
         };
         if found.len() == limit {
-            return Ok((found, false));
+            return Ok(Bounded::Part(found));
         }
-        next.extend(txn.some_below(&children_name(&key), limit, ScanGuard::PointInTime)?);
+        next.extend(
+            txn.some_below(&children_name(&key), limit, ScanGuard::PointInTime)?
+                .reported(&mut is_all),
+        );
         found.insert(key, record);
     }
-    Ok((found, true))
+    Ok(Bounded::new(found, is_all))
 }
 
 /// The record of a token, if it is valid and belongs to the context's namespace or one below it.

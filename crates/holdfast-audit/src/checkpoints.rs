@@ -5,9 +5,6 @@ use crate::chain::Checkpoint;
 use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
 use holdfast_types::{Class, NamespaceId};
 
-/// Maximum number of audit checkpoints (one per device and node) read from the cluster.
-const CHECKPOINTS_MAX: usize = 1_000;
-
 fn names() -> Name {
     Name::new(NamespaceId::ROOT, Class::Config).with("audit-checkpoint")
 }
@@ -32,10 +29,6 @@ pub fn store_checkpoint(txn: &mut Txn, checkpoint: &Checkpoint) -> Result<(), Tx
 /// # Errors
 /// When the state cannot be read.
 pub fn newest(txn: &mut Txn) -> Result<Vec<Checkpoint>, TxnError> {
-    let mut found = Vec::new();
-    for path in txn.first_below(&names(), CHECKPOINTS_MAX, ScanGuard::PointInTime)? {
-        let name = names().with_all(path.iter().map(String::as_str));
-        found.extend(txn.load::<Checkpoint>(&name)?.map(|known| (*known).clone()));
-    }
-    Ok(found)
+    let all = txn.read_all_below(&names(), ScanGuard::PointInTime)?;
+    Ok(all.into_iter().map(|(_, checkpoint)| checkpoint).collect())
 }

@@ -14,6 +14,7 @@
 mod automatic;
 mod automatic_changes;
 mod barrier;
+mod bounded;
 mod cache;
 mod ceremony;
 mod challenge;
@@ -61,6 +62,7 @@ mod wraps;
 pub use automatic::{AutomaticSeal, EncryptedKey, ProviderError, SealProvider};
 pub use automatic_changes::{AutomaticSealError, SealReport, SealState};
 pub use barrier::{Barrier, BeginError};
+pub use bounded::Bounded;
 pub use ceremony::{Ceremony, CeremonyError, CeremonyKind, Contribution, NewShares, Task};
 pub use challenge::{ChallengeError, challenge_issuer};
 pub use changes::{ChangedRecord, Changes, CommittedChanges, RecordChange};

@@ -2,7 +2,10 @@
 //!
 //! Encrypted names are not in plaintext order, so a whole directory is decrypted and sorted. The commit does not verify
 //! listings: see [`ScanGuard`].
+//!
+//! A scan reads everything, or advances a cursor, or returns [`Bounded`]. `tidy` refuses a cursor that is thrown away.
 
+use crate::bounded::Bounded;
 use crate::keys::{
     KeyPath, after_prefix, class_prefix, decrypt_segment, decrypt_segments, segment_at,
     segments_start,
@@ -14,10 +17,15 @@ use crate::txn::{Txn, TxnError};
 use holdfast_machine::Key;
 use holdfast_types::limits::LIST_KEYS_MAX;
 use holdfast_types::{Class, NamespaceId};
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 /// Number of keys to read at once.
 pub(crate) const PAGE: usize = 128;
+const COUNTED_AT_ONCE: usize = 4_096;
+
+/// The order and the segments of a name.
+type OrderedName = (u64, Vec<String>);
 
 /// The first key to read after `cursor`, which is empty at first.
 fn after(cursor: &[u8], start: &[u8]) -> Key {
@@ -135,6 +143,45 @@ impl Txn {
         Ok(found)
     }
 
+    /// Like [`Txn::read_below`], to the end.
+    ///
+    /// # Errors
+    /// As [`Txn::read_paths_below`].
+    pub fn read_all_below<T: Stored>(
+        &mut self,
+        name: &Name,
+        guard: ScanGuard<'_>,
+    ) -> Result<Vec<(String, T)>, TxnError> {
+        self.read_below(name, &mut Vec::new(), usize::MAX, guard)
+    }
+
+    /// Like [`Txn::read_below`], for the first values.
+    ///
+    /// # Errors
+    /// As [`Txn::read_paths_below`].
+    pub fn read_first_below<T: Stored>(
+        &mut self,
+        name: &Name,
+        limit: usize,
+        guard: ScanGuard<'_>,
+    ) -> Result<Bounded<Vec<(String, T)>>, TxnError> {
+        let found = self.read_below(name, &mut Vec::new(), limit.saturating_add(1), guard)?;
+        Ok(Bounded::first(found, limit))
+    }
+
+    /// The committed value at a name, or else any one below it. It does not join the read set.
+    ///
+    /// # Errors
+    /// As [`Txn::read_paths_below`].
+    pub fn read_any<T: Stored>(
+        &mut self,
+        name: &Name,
+        guard: ScanGuard<'_>,
+    ) -> Result<Option<T>, TxnError> {
+        let mut found = self.read_paths_below(name, &mut Vec::new(), 1, guard)?;
+        Ok(found.pop().map(|(_, value)| value))
+    }
+
     /// Like [`Txn::read_paths_below`], with only the last segments of the names.
     ///
     /// # Errors
@@ -201,8 +248,9 @@ impl Txn {
         name: &Name,
         limit: usize,
         guard: ScanGuard<'_>,
-    ) -> Result<Vec<Vec<String>>, TxnError> {
-        self.next_below(name, &mut Vec::new(), limit, guard)
+    ) -> Result<Bounded<Vec<Vec<String>>>, TxnError> {
+        let found = self.next_below(name, &mut Vec::new(), limit.saturating_add(1), guard)?;
+        Ok(Bounded::first(found, limit))
     }
 
     /// Like [`Txn::first_below`], but starts after `cursor`, which is empty at first, and sets it to the last record.
@@ -240,8 +288,11 @@ impl Txn {
         up_to: u64,
         limit: usize,
         guard: ScanGuard<'_>,
-    ) -> Result<Vec<(u64, Vec<String>)>, TxnError> {
-        self.scan_ordered_after(namespace, class, up_to, &mut Vec::new(), limit, guard)
+    ) -> Result<Bounded<Vec<OrderedName>>, TxnError> {
+        let wanted = limit.saturating_add(1);
+        let found =
+            self.scan_ordered_after(namespace, class, up_to, &mut Vec::new(), wanted, guard)?;
+        Ok(Bounded::first(found, limit))
     }
 
     /// Like [`Txn::scan_ordered`], but starts after `cursor`, which is empty at first, and sets it to the last name.
@@ -256,7 +307,7 @@ impl Txn {
         cursor: &mut Vec<u8>,
         limit: usize,
         guard: ScanGuard<'_>,
-    ) -> Result<Vec<(u64, Vec<String>)>, TxnError> {
+    ) -> Result<Vec<OrderedName>, TxnError> {
         self.note_scan(guard)?;
         let keys = self.namespace_keys(namespace)?;
         let prefix = class_prefix(namespace, class);
@@ -278,11 +329,28 @@ impl Txn {
         Ok(found)
     }
 
-    /// The number of records below a name, at most `limit`.
+    /// The number of committed records below a name.
     ///
     /// # Errors
     /// When the disk fails.
-    pub fn count_below(
+    pub fn count_below(&mut self, name: &Name, guard: ScanGuard<'_>) -> Result<usize, TxnError> {
+        self.count_up_to(name, usize::MAX, guard)
+    }
+
+    /// Whether this many committed records are below a name.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn has_at_least(
+        &mut self,
+        name: &Name,
+        count: usize,
+        guard: ScanGuard<'_>,
+    ) -> Result<bool, TxnError> {
+        Ok(self.count_up_to(name, count, guard)? == count)
+    }
+
+    fn count_up_to(
         &mut self,
         name: &Name,
         limit: usize,
@@ -295,7 +363,19 @@ impl Txn {
         } else {
             self.encrypt_name(name)?.key.clone()
         };
-        Ok(self.view.scan_keys(&prefix, &prefix, limit)?.len())
+        let (mut count, mut from) = (0, Cow::from(&prefix));
+        loop {
+            let keys = self
+                .view
+                .scan_keys(&prefix, &from, (limit - count).min(COUNTED_AT_ONCE))?;
+            count += keys.len();
+            match keys.last() {
+                Some(last) if keys.len() == COUNTED_AT_ONCE && count < limit => {
+                    from = after(last, &prefix).into()
+                }
+                _ => return Ok(count),
+            }
+        }
     }
 
     /// The entries directly below a name that contain the first `limit` committed records, in arbitrary order. Unlike
@@ -308,12 +388,16 @@ impl Txn {
         name: &Name,
         limit: usize,
         guard: ScanGuard<'_>,
-    ) -> Result<Vec<String>, TxnError> {
+    ) -> Result<Bounded<Vec<String>>, TxnError> {
         self.note_scan(guard)?;
         let keys = self.namespace_keys(name.namespace)?;
         let path = self.encrypt_name(name)?;
         let mut found: Vec<String> = Vec::new();
-        for key in self.view.scan_keys(&path.key, &path.key, limit)? {
+        let rows = self
+            .view
+            .scan_keys(&path.key, &path.key, limit.saturating_add(1))?;
+        let mut is_all = true;
+        for key in Bounded::first(rows, limit).reported(&mut is_all) {
             if key.len() > path.key.len() {
                 let (ciphertext, _) = segment_at(&key, path.key.len())?;
                 let (segment, _) = decrypt_segment(&keys.names, &path.iv, ciphertext)?;
@@ -322,6 +406,6 @@ impl Txn {
                 }
             }
         }
-        Ok(found)
+        Ok(Bounded::new(found, is_all))
     }
 }

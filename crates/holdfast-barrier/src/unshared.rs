@@ -5,6 +5,7 @@ use crate::stored::Stored;
 use crate::txn::{Txn, TxnError};
 use holdfast_machine::{ANY_INDEX, FormatGate, Key, SystemKey};
 use holdfast_types::limits::TXN_WRITES_MAX;
+use std::mem::take;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use zeroize::Zeroizing;
@@ -60,6 +61,12 @@ impl<T: PartialEq> PartialEq for AssertedOnUse<T> {
 
 impl<T: Eq> Eq for AssertedOnUse<T> {}
 
+impl AsMut<Self> for Txn {
+    fn as_mut(&mut self) -> &mut Self {
+        self
+    }
+}
+
 impl Txn {
     /// Whether [`FormatGate::UNSHARED_ROWS`] is open. If not, the format joins the read set: a transaction that relies on a
     /// shared row must not commit after others have stopped writing it.
@@ -81,10 +88,37 @@ impl Txn {
     pub fn load_unverified<T: Stored>(&mut self, name: &Name) -> Result<Option<Arc<T>>, TxnError> {
         // The keys of the namespace stay in the read set.
         self.namespace_keys(name.namespace)?;
-        let asserts = std::mem::take(&mut self.asserts);
+        let asserts = take(&mut self.asserts);
         let loaded = self.load(name);
         self.asserts = asserts;
         loaded
+    }
+
+    /// Runs `read` with a read set of its own, which the commit does not verify, as with [`crate::ScanGuard::PointInTime`].
+    /// A report that calls this for each item can read any number of them.
+    ///
+    /// # Errors
+    /// Those of `read`, and if it writes.
+    pub fn unverified<H: AsMut<Self>, T, E: From<TxnError>>(
+        holder: &mut H,
+        read: impl FnOnce(&mut H) -> Result<T, E>,
+    ) -> Result<T, E> {
+        let txn = holder.as_mut();
+        txn.has_scanned = true;
+        // Cached keys stand for a read of their namespace, so they are set aside too.
+        let outer = (
+            take(&mut txn.asserts),
+            take(&mut txn.derived),
+            take(&mut txn.namespaces),
+        );
+        let writes = txn.write_count();
+        let result = read(holder);
+        let txn = holder.as_mut();
+        (txn.asserts, txn.derived, txn.namespaces) = outer;
+        if txn.write_count() != writes {
+            return Err(TxnError::Invariant("write among unverified reads").into());
+        }
+        result
     }
 
     /// Ties a value from [`Txn::load_unverified`] to its record.

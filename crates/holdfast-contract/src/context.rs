@@ -75,7 +75,30 @@ pub struct Context<'a> {
     pub denies: &'a dyn Fn(&str) -> bool,
 }
 
+impl AsMut<Txn> for Context<'_> {
+    fn as_mut(&mut self) -> &mut Txn {
+        self.txn
+    }
+}
+
 impl Context<'_> {
+    /// See [`Txn::unverified`].
+    ///
+    /// # Errors
+    /// Those of `read`, and if it writes.
+    pub fn unverified<T>(
+        &mut self,
+        read: impl FnOnce(&mut Self) -> Result<T, Refusal>,
+    ) -> Result<T, Refusal> {
+        Txn::unverified(self, read)
+    }
+
+    /// What the previous transaction of this request has passed to [`crate::Reply::again_with`].
+    #[must_use]
+    pub fn progress<T: Clone + 'static>(&self) -> Option<T> {
+        self.lookups.progress.as_deref()?.downcast_ref().cloned()
+    }
+
     /// The parent name of everything that this mount stores.
     #[must_use]
     pub fn root(&self) -> Name {

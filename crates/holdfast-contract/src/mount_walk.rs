@@ -72,7 +72,7 @@ impl<T: Clone + Default + Send + Sync + 'static> MountWalk<T> {
             };
             let namespace = namespaces::by_id(txn, id)?;
             if namespace.is_some() && self.mounts.is_none() {
-                let enabled = mounts::some(txn, id, usize::MAX)?
+                let enabled = mounts::committed(txn, id)?
                     .into_iter()
                     .map(|one| (one, false));
                 let removed = mounts::removed(txn, id)?.into_iter().map(|one| (one, true));
@@ -114,9 +114,8 @@ impl<T: Clone + Default + Send + Sync + 'static> MountWalk<T> {
         visit: impl Fn(MountVisit<'_>, &mut T) -> Result<(), Refusal>,
         show: impl FnOnce(T) -> Reply,
     ) -> Result<Reply, Refusal> {
-        let progress = ctx.lookups.progress.as_deref();
-        let mut walk = match progress.and_then(|made| made.downcast_ref::<Self>()) {
-            Some(walk) => walk.clone(),
+        let mut walk = match ctx.progress::<Self>() {
+            Some(walk) => walk,
             None => {
                 let mut all = match call.fields.boolean(CHILD_NAMESPACES.name) {
                     Some(true) => namespaces::all_below(ctx.txn, ctx.namespace)?,
@@ -129,9 +128,6 @@ impl<T: Clone + Default + Send + Sync + 'static> MountWalk<T> {
         if walk.step(ctx.txn, visit)? {
             return Ok(show(walk.found));
         }
-        Ok(Reply {
-            progress: Some(Arc::new(walk)),
-            ..Reply::again()
-        })
+        Ok(Reply::again_with(walk))
     }
 }

@@ -18,9 +18,9 @@ use crate::login::LockoutSettings;
 use crate::namespaces;
 use crate::refusal::Refusal;
 use holdfast_barrier::{
-    Appended, FormatGate, Name, ScanGuard, ShardedCounter, Stored, Txn, TxnError,
+    Appended, Bounded, FormatGate, Name, ScanGuard, ShardedCounter, Stored, Txn, TxnError,
 };
-use holdfast_types::limits::{LIST_KEYS_MAX, PATH_SEGMENTS_MAX, TXN_ASSERTS_MAX};
+use holdfast_types::limits::{PATH_SEGMENTS_MAX, TXN_ASSERTS_MAX};
 use holdfast_types::{CanonPath, Class, MountId, NamespaceId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -344,7 +344,8 @@ pub fn enclosing(
     let prefixes = text.match_indices('/').map(|(end, _)| &text[..end]);
     let prefixes = prefixes.take_while(|prefix| CanonPath::parse(prefix).is_ok());
     for prefix in prefixes.take(MOUNT_SEGMENTS_MAX) {
-        let first = some_within(txn, namespace, prefix, 1)?.pop();
+        let first =
+            txn.read_any::<MountEntry>(&entry_name(namespace, prefix), ScanGuard::PointInTime)?;
         if first.as_ref().is_none_or(|one| text.starts_with(&one.path)) {
             return Ok(first);
         }
@@ -390,10 +391,10 @@ pub fn has_own(txn: &mut Txn, namespace: NamespaceId) -> Result<bool, TxnError> 
     let builtin = BUILTIN.map(|id| id.to_string());
     let found = txn.some_below(
         &places(namespace),
-        BUILTIN.len() + 1,
+        BUILTIN.len(),
         ScanGuard::Mark("the namespace is removed"),
     )?;
-    Ok(found.iter().any(|id| !builtin.contains(id)))
+    Ok(!matches!(found, Bounded::All(ids) if ids.iter().all(|id| builtin.contains(id))))
 }
 
 /// All mounts, sorted by path. If there are thousands, the commit verifies only that none was added,
@@ -418,7 +419,7 @@ pub fn all_within(
     let paths = txn.walk(&root, usize::MAX, ScanGuard::PointInTime)?;
     if paths.len() > VERIFIED_MOUNTS {
         txn.contains(&generation_name(namespace))?;
-        let mut entries = some_within(txn, namespace, prefix, usize::MAX)?;
+        let mut entries = committed_within(txn, namespace, prefix)?;
         entries.sort_unstable_by(|a, b| a.path.cmp(&b.path));
         return Ok(entries.into_iter().map(Arc::new).collect());
     }
@@ -429,34 +430,25 @@ pub fn all_within(
     Ok(entries)
 }
 
-/// Up to `limit` committed mounts, for requests that change nothing: the commit does not verify these reads.
+/// All committed mounts, for requests that change nothing: the commit does not verify these reads.
 ///
 /// # Errors
 /// As [`find`].
-pub fn some(
-    txn: &mut Txn,
-    namespace: NamespaceId,
-    limit: usize,
-) -> Result<Vec<MountEntry>, TxnError> {
-    some_within(txn, namespace, "", limit)
+pub fn committed(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<MountEntry>, TxnError> {
+    committed_within(txn, namespace, "")
 }
 
-/// Like [`some`], for the mounts at or below a path.
+/// Like [`committed`], for the mounts at or below a path.
 ///
 /// # Errors
 /// As [`find`].
-pub fn some_within(
+pub fn committed_within(
     txn: &mut Txn,
     namespace: NamespaceId,
     prefix: &str,
-    limit: usize,
 ) -> Result<Vec<MountEntry>, TxnError> {
-    let found = txn.read_below::<MountEntry>(
-        &entry_name(namespace, prefix),
-        &mut Vec::new(),
-        limit,
-        ScanGuard::PointInTime,
-    )?;
+    let found =
+        txn.read_all_below::<MountEntry>(&entry_name(namespace, prefix), ScanGuard::PointInTime)?;
     Ok(found.into_iter().map(|(_, entry)| entry).collect())
 }
 
@@ -465,12 +457,7 @@ pub fn some_within(
 /// # Errors
 /// As [`find`].
 pub fn removed(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<MountEntry>, TxnError> {
-    let found = txn.read_below::<Place>(
-        &places(namespace),
-        &mut Vec::new(),
-        usize::MAX,
-        ScanGuard::PointInTime,
-    )?;
+    let found = txn.read_all_below::<Place>(&places(namespace), ScanGuard::PointInTime)?;
     let removed = found.into_iter().filter_map(|(_, place)| match place {
         Place::At(_) => None,
         Place::Removed(entry) => Some(*entry),
@@ -520,7 +507,7 @@ fn change_count<T>(
     let guard = ScanGuard::Row(&generation_name(namespace));
     let base = match stored {
         Some(base) => base,
-        None => txn.count_below(&table(namespace), LIST_KEYS_MAX, guard)? as u64,
+        None => txn.count_below(&table(namespace), guard)? as u64,
     };
     let mut counter = ShardedCounter::new(&name, base, [first, second]);
     let result = change(&mut counter, txn)?;

@@ -254,12 +254,7 @@ pub fn all_below(txn: &mut Txn, id: NamespaceId) -> Result<Vec<NamespaceId>, Txn
         return Ok(Vec::new());
     };
     let names = path_name(&own.path);
-    let found = txn.read_below::<Namespace>(
-        &names,
-        &mut Vec::new(),
-        NAMESPACES_MAX,
-        ScanGuard::PointInTime,
-    )?;
+    let found = txn.read_all_below::<Namespace>(&names, ScanGuard::PointInTime)?;
     let ids = found.into_iter().map(|(_, namespace)| namespace.id);
     Ok(ids.filter(|found| *found != id).collect())
 }
@@ -269,12 +264,7 @@ pub fn all_below(txn: &mut Txn, id: NamespaceId) -> Result<Vec<NamespaceId>, Txn
 /// # Errors
 /// As [`at`].
 pub fn with_root(txn: &mut Txn) -> Result<Vec<Namespace>, TxnError> {
-    let found = txn.read_below::<Namespace>(
-        &path_name(""),
-        &mut Vec::new(),
-        usize::MAX,
-        ScanGuard::PointInTime,
-    )?;
+    let found = txn.read_all_below::<Namespace>(&path_name(""), ScanGuard::PointInTime)?;
     let below = found.into_iter().map(|(_, namespace)| namespace);
     Ok(std::iter::once(Namespace::root()).chain(below).collect())
 }
@@ -312,13 +302,13 @@ pub fn create(
         );
         return Err(Refusal::field("path", &text));
     }
-    if txn.count_below(&registry("id"), NAMESPACES_MAX, ScanGuard::SoftLimit)? >= NAMESPACES_MAX {
+    if txn.has_at_least(&registry("id"), NAMESPACES_MAX, ScanGuard::SoftLimit)? {
         let text = format!("a cluster can have at most {NAMESPACES_MAX} namespaces");
         return Err(Refusal::Invalid(text));
     }
     let most = limits.max_per_tree;
     if let Some((top, _)) = path.split_once('/')
-        && txn.count_below(&path_name(top), most, ScanGuard::SoftLimit)? >= most
+        && txn.has_at_least(&path_name(top), most, ScanGuard::SoftLimit)?
     {
         return Err(Refusal::Invalid(format!(
             "{top}/ can have at most {most} namespaces, including itself; an operator can raise namespaces.max_per_tree in the node configuration"

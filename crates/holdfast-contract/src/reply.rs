@@ -235,6 +235,15 @@ impl Reply {
         }
     }
 
+    /// Like [`Reply::again`], with a value for [`crate::Context::progress`].
+    #[must_use]
+    pub fn again_with(progress: impl Send + Sync + 'static) -> Self {
+        Self {
+            progress: Some(Arc::new(progress)),
+            ..Self::again()
+        }
+    }
+
     /// 502 for a failure of another system. Unlike with [`Refusal::Upstream`], the transaction is
     /// committed.
     #[must_use]

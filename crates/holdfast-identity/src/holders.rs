@@ -1,7 +1,7 @@
 //! Finds entities and groups by their policies.
 
 use crate::store::{Entity, Group, Record, Store};
-use holdfast_barrier::{ScanGuard, Txn, TxnError};
+use holdfast_barrier::{Bounded, ScanGuard, Txn, TxnError};
 use holdfast_types::NamespaceId;
 
 /// An entity or a group with some policies.
@@ -16,8 +16,7 @@ pub struct Holder {
     pub policies: Vec<String>,
 }
 
-/// The entities and groups that have one of these policies themselves. Examines at most `limit` of each kind. Returns
-/// whether these were all.
+/// The entities and groups that have one of these policies themselves. Examines at most `limit` of each kind.
 ///
 /// # Errors
 /// When the state cannot be read.
@@ -26,12 +25,12 @@ pub fn holders(
     namespace: NamespaceId,
     policies: &[String],
     limit: usize,
-) -> Result<(Vec<Holder>, bool), TxnError> {
+) -> Result<Bounded<Vec<Holder>>, TxnError> {
     let mut store = Store::new(txn, namespace);
     let mut found = Vec::new();
     let groups = examine::<Group>(&mut store, policies, limit, &mut found)?;
     let entities = examine::<Entity>(&mut store, policies, limit, &mut found)?;
-    Ok((found, groups && entities))
+    Ok(Bounded::new(found, groups && entities))
 }
 
 fn examine<T: Record>(
@@ -41,10 +40,11 @@ fn examine<T: Record>(
     found: &mut Vec<Holder>,
 ) -> Result<bool, TxnError> {
     let names = store.names::<T>("");
-    let records =
-        store
-            .txn
-            .read_below::<T>(&names, &mut Vec::new(), limit, ScanGuard::PointInTime)?;
+    let mut is_all = true;
+    let records = store
+        .txn
+        .read_first_below::<T>(&names, limit, ScanGuard::PointInTime)?
+        .reported(&mut is_all);
     for (_, record) in &records {
         let subject = record.subject();
         let own = subject.policy_names().filter(|own| policies.contains(own));
@@ -58,5 +58,5 @@ fn examine<T: Record>(
             });
         }
     }
-    Ok(records.len() < limit)
+    Ok(is_all)
 }

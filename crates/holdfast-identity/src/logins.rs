@@ -138,7 +138,7 @@ fn follow(
     }
     let mut has_any = |index: &str| -> Result<bool, TxnError> {
         let rows = store.names::<Group>(index).with(mount.accessor.clone());
-        Ok(!names.is_empty() && store.txn.count_below(&rows, 1, ScanGuard::PointInTime)? > 0)
+        Ok(!names.is_empty() && store.txn.has_at_least(&rows, 1, ScanGuard::PointInTime)?)
     };
     let has_spellings = has_any("-spelling")?;
     if has_spellings || has_any("-login")? {
@@ -213,15 +213,11 @@ pub fn has_aliases(
     let store = Store::new(txn, namespace);
     let entities = store.names::<Entity>("-login").with(accessor);
     let groups = store.names::<Group>("-login").with(accessor);
-    Ok(store.txn.count_below(
-        &entities,
-        1,
-        ScanGuard::Tolerated("a first login meanwhile gets another entity later"),
-    )? + store.txn.count_below(
-        &groups,
-        1,
-        ScanGuard::Tolerated("a first login meanwhile gets another entity later"),
-    )? > 0)
+    let guard = ScanGuard::Tolerated("a first login meanwhile gets another entity later");
+    Ok(
+        store.txn.has_at_least(&entities, 1, guard)?
+            || store.txn.has_at_least(&groups, 1, guard)?,
+    )
 }
 
 /// Removes some of the aliases on a removed auth mount. Returns whether there may be more.
@@ -245,11 +241,14 @@ pub fn remove_aliases(
 
 fn remove_some<T: Aliased>(store: &mut Store<'_>, mount: &MountEntry) -> Result<usize, Refusal> {
     let names = store.names::<T>("-login").with(mount.accessor.clone());
-    let found = store.txn.first_below(
-        &names,
-        REMOVED_AT_ONCE,
-        ScanGuard::Mark("the mount is removed"),
-    )?;
+    let found = store
+        .txn
+        .first_below(
+            &names,
+            REMOVED_AT_ONCE,
+            ScanGuard::Mark("the mount is removed"),
+        )?
+        .batch();
     for name in found.iter().flatten() {
         if let Some(owner) = store.by_alias::<T>(&mount.accessor, &mount.kind, name)? {
             let mut aliases = owner.subject().aliases.iter();

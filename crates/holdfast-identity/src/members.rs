@@ -11,7 +11,6 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_barrier::{FormatGate, Name, ScanGuard, TxnError};
 use holdfast_contract::Refusal;
-use holdfast_types::limits::LIST_KEYS_MAX;
 
 /// Maximum number of direct group memberships per entity.
 pub(crate) const GROUPS_MAX: usize = 1500;
@@ -38,15 +37,13 @@ pub(crate) fn all(store: &mut Store<'_>, group: &Group) -> Result<Vec<String>, T
 
 pub(crate) fn count(store: &mut Store<'_>, group: &Group) -> Result<usize, TxnError> {
     let name = directory(store, group);
-    store
-        .txn
-        .count_below(&name, LIST_KEYS_MAX, ScanGuard::PointInTime)
+    store.txn.count_below(&name, ScanGuard::PointInTime)
 }
 
 /// Whether a large group is being created.
 pub(crate) fn has_drafts(store: &mut Store<'_>) -> Result<bool, TxnError> {
     let name = store.root().with("draft");
-    Ok(store.txn.count_below(&name, 1, ScanGuard::PointInTime)? > 0)
+    store.txn.has_at_least(&name, 1, ScanGuard::PointInTime)
 }
 
 /// The difference between a group's members and those that a request wants.

@@ -271,15 +271,12 @@ impl<'a> Store<'a> {
     /// any number of records.
     pub(crate) fn has<T: Record>(&mut self, id: &str) -> Result<bool, TxnError> {
         let name = self.names::<T>("").with(id);
-        Ok(self.txn.count_below(&name, 1, ScanGuard::PointInTime)? > 0)
+        self.txn.has_at_least(&name, 1, ScanGuard::PointInTime)
     }
 
     /// Reads a committed record without adding it to the read set.
     fn peek<T: Stored>(&mut self, name: &Name) -> Result<Option<T>, TxnError> {
-        let mut found = self
-            .txn
-            .read_below(name, &mut Vec::new(), 1, ScanGuard::PointInTime)?;
-        Ok(found.pop().map(|(_, record)| record))
+        self.txn.read_any(name, ScanGuard::PointInTime)
     }
 
     /// The name of a record as it was written. Like [`Self::has`], it is not verified.
@@ -302,7 +299,7 @@ impl<'a> Store<'a> {
     ) -> Result<bool, TxnError> {
         let names = self.names::<Group>("-login").with(mount.accessor.clone());
         let name = names.with(alias_key(&mount.kind, name));
-        Ok(self.txn.count_below(&name, 1, ScanGuard::PointInTime)? > 0)
+        self.txn.has_at_least(&name, 1, ScanGuard::PointInTime)
     }
 
     /// The entity with this id, or the one into which it was merged.

@@ -216,5 +216,5 @@ pub fn next_ms(txn: &mut Txn) -> Result<Option<u64>, TxnError> {
         1,
         ScanGuard::Repeated,
     )?;
-    Ok(first.first().map(|(at_ms, _)| *at_ms))
+    Ok(first.batch().first().map(|(at_ms, _)| *at_ms))
 }

@@ -9,7 +9,7 @@
 
 use crate::index::{Expiring, reschedule};
 use crate::limits::{self, Counted};
-use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
+use holdfast_barrier::{Bounded, Name, ScanGuard, Txn, TxnError};
 use holdfast_contract::{Lease, LeaseState};
 use holdfast_types::{Class, MountId, NamespaceId};
 use std::collections::BTreeSet;
@@ -174,9 +174,9 @@ pub fn some_of_token(
     txn: &mut Txn,
     token_key: &str,
     limit: usize,
-) -> Result<Vec<(NamespaceId, LeaseId)>, TxnError> {
+) -> Result<Bounded<Vec<(NamespaceId, LeaseId)>>, TxnError> {
     let found = txn.first_below(&of_token(token_key), limit, ScanGuard::PointInTime)?;
-    found.iter().map(|segments| linked(segments)).collect()
+    found.try_map(|found| found.iter().map(|segments| linked(segments)).collect())
 }
 
 /// The owners of the next `limit` leases that have one, after `cursor`, which is empty at first.
@@ -208,7 +208,7 @@ pub fn end_of_token(
     guard: ScanGuard<'_>,
 ) -> Result<usize, TxnError> {
     let links = of_token(token_key);
-    let found = txn.first_below(&links, limit, guard)?;
+    let found = txn.first_below(&links, limit, guard)?.batch();
     for segments in &found {
         txn.delete(&links.clone().with_all(segments.iter().map(String::as_str)))?;
         let (namespace, id) = linked(segments)?;
@@ -263,8 +263,10 @@ pub fn first_below(
     mount: MountId,
     path: &str,
     limit: usize,
-) -> Result<Vec<LeaseId>, TxnError> {
-    next_below(txn, namespace, mount, path, &mut Vec::new(), limit)
+) -> Result<Bounded<Vec<LeaseId>>, TxnError> {
+    let mut cursor = Vec::new();
+    let found = next_below(txn, namespace, mount, path, &mut cursor, limit + 1)?;
+    Ok(Bounded::first(found, limit))
 }
 
 /// Like [`first_below`], but starts after `cursor`, which is empty at first, and sets it to the last lease.
@@ -315,18 +317,25 @@ pub fn list(
     Ok(children.into_iter().map(shown).collect())
 }
 
-/// The number of leases of a mount, at most `limit`.
+/// The number of committed leases of a mount.
 ///
 /// # Errors
 /// As [`load`].
-pub fn count(
+pub fn count(txn: &mut Txn, namespace: NamespaceId, mount: MountId) -> Result<usize, TxnError> {
+    txn.count_below(&below(namespace, mount, ""), ScanGuard::PointInTime)
+}
+
+/// Whether a mount has committed leases.
+///
+/// # Errors
+/// As [`load`].
+pub fn exist(
     txn: &mut Txn,
     namespace: NamespaceId,
     mount: MountId,
-    limit: usize,
     guard: ScanGuard<'_>,
-) -> Result<usize, TxnError> {
-    txn.count_below(&below(namespace, mount, ""), limit, guard)
+) -> Result<bool, TxnError> {
+    txn.has_at_least(&below(namespace, mount, ""), 1, guard)
 }
 
 /// Whether a mount has leases, which need its settings to be revoked.
@@ -339,7 +348,7 @@ pub fn need_settings(
     mount: MountId,
 ) -> Result<bool, TxnError> {
     let guard = ScanGuard::Tolerated("revoking the lease fails until the settings are back");
-    Ok(count(txn, namespace, mount, 1, guard)? > 0)
+    exist(txn, namespace, mount, guard)
 }
 
 /// Reads up to `limit` committed leases of a mount after `cursor`, and sets it to the last one.

@@ -18,8 +18,8 @@ use holdfast_contract::{Issuer, Namespace, namespaces};
 use holdfast_types::{Class, MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
 
-/// Maximum number of existing leases that a new lease count quota counts.
-const COUNTED_MAX: usize = 300_000;
+/// Number of leases whose paths are decrypted at once.
+const PAGE: usize = 1_000;
 /// Maximum number of lease count quotas deleted in the transaction that disables their mount. The
 /// rest are deleted later with the mount's other data.
 const LIMITS_MAX: usize = 1_000;
@@ -274,25 +274,26 @@ pub fn count(txn: &mut Txn, namespace: NamespaceId, scope: &Scope) -> Result<u64
     let leases = Name::new(namespace, Class::Lease);
     let of = |mount: &MountId| leases.clone().with(mount.to_string());
     let mut found = match scope {
-        Scope::Mount(mount) => txn.count_below(&of(mount), COUNTED_MAX, ScanGuard::SoftLimit)?,
+        Scope::Mount(mount) => txn.count_below(&of(mount), ScanGuard::SoftLimit)?,
         Scope::Path(mount, path) => {
-            let all = txn.first_below(&of(mount), COUNTED_MAX, ScanGuard::SoftLimit)?;
-            let paths = all.iter().map(|segments| segments.join("/").to_lowercase());
-            paths.filter(|found| covers(path, found)).count()
+            let (mut count, mut cursor) = (0, Vec::new());
+            while let page @ [_, ..] =
+                &txn.next_below(&of(mount), &mut cursor, PAGE, ScanGuard::SoftLimit)?[..]
+            {
+                let paths = page
+                    .iter()
+                    .map(|segments| segments.join("/").to_lowercase());
+                count += paths.filter(|found| covers(path, found)).count();
+            }
+            count
         }
-        Scope::Namespace | Scope::Tree => {
-            txn.count_below(&leases, COUNTED_MAX, ScanGuard::SoftLimit)?
-        }
+        Scope::Namespace | Scope::Tree => txn.count_below(&leases, ScanGuard::SoftLimit)?,
         Scope::Role(..) => 0,
     };
     if *scope == Scope::Tree {
         for below in namespaces::all_below(txn, namespace)? {
             let leases = Name::new(below, Class::Lease);
-            found += txn.count_below(
-                &leases,
-                COUNTED_MAX.saturating_sub(found),
-                ScanGuard::SoftLimit,
-            )?;
+            found += txn.count_below(&leases, ScanGuard::SoftLimit)?;
         }
     }
     Ok(u64::try_from(found).unwrap_or(u64::MAX))

@@ -40,8 +40,8 @@ pub(crate) fn check(cluster: &Cluster) {
 
 fn violations(txn: &mut Txn) -> Result<Vec<String>, TxnError> {
     let all = |class| Name::new(ROOT, class);
-    let tokens = txn.read_below::<TokenRecord>(&all(Class::Token), &mut Vec::new(), ALL, VIEW)?;
-    let leases = txn.read_below::<Lease>(&all(Class::Lease), &mut Vec::new(), ALL, VIEW)?;
+    let tokens = txn.read_all_below::<TokenRecord>(&all(Class::Token), VIEW)?;
+    let leases = txn.read_all_below::<Lease>(&all(Class::Lease), VIEW)?;
     let mut owners = Vec::new();
     let mut expected = BTreeSet::new();
     for (key, token) in &tokens {
@@ -105,11 +105,14 @@ fn violations(txn: &mut Txn) -> Result<Vec<String>, TxnError> {
 fn index_entries(txn: &mut Txn) -> Result<BTreeSet<String>, TxnError> {
     let mut entries = BTreeSet::new();
     for class in [Class::TokenChild, Class::Accessor, Class::TokenLease] {
-        for segments in txn.first_below(&Name::new(ROOT, class), ALL, VIEW)? {
+        for segments in txn.first_below(&Name::new(ROOT, class), ALL, VIEW)?.batch() {
             entries.insert(format!("{class:?} {}", segments.join(" ")));
         }
     }
-    for (at_ms, segments) in txn.scan_ordered(ROOT, Class::Expiry, u64::MAX, ALL, VIEW)? {
+    for (at_ms, segments) in txn
+        .scan_ordered(ROOT, Class::Expiry, u64::MAX, ALL, VIEW)?
+        .batch()
+    {
         if segments
             .first()
             .is_some_and(|tag| tag == "token" || tag == "lease")

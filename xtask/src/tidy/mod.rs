@@ -25,6 +25,14 @@ const ROOT: &str = "\
 const LINES_MAX: usize = 800;
 const LIB_LINES_MAX: usize = 100;
 const MAIN_LINES_MAX: usize = 80;
+/// Scans that return one page.
+const CURSOR_SCANS: [&str; 5] = [
+    "read_below",
+    "read_paths_below",
+    "next_below",
+    "read_next",
+    "scan_ordered_after",
+];
 /// Names of files and directories that do not describe the contents.
 const EMPTY_NAMES: [&str; 7] = [
     "util", "utils", "common", "helper", "helpers", "misc", "shared",
@@ -113,6 +121,18 @@ fn check(path: &str, text: &str) -> Vec<String> {
 fn check_rust_file(path: &str, text: &str) -> Vec<String> {
     let mut errors = imports::check(path, text);
     errors.extend(output_files::check(path, text));
+    let drops_cursor = |statement: &str| {
+        statement.contains("&mut Vec::new()")
+            && CURSOR_SCANS.iter().any(|scan| statement.contains(scan))
+    };
+    if ![file!(), "crates/holdfast-barrier/src/listing.rs"].contains(&path)
+        && text.split(';').any(drops_cursor)
+    {
+        errors.push(
+            "drops the cursor of a scan; read to the end, or use a scan that returns `Bounded`"
+                .to_owned(),
+        );
+    }
     if !text.starts_with("//!") {
         errors.push("has no module comment (`//!`) at the start".to_owned());
     }
@@ -200,6 +220,10 @@ mod tests {
     fn violations_are_found() {
         for (path, text) in [
             ("notes.txt", ""),
+            (
+                "crates/a/src/a.rs",
+                "//! A.\ntxn.read_below(a,\n&mut Vec::new(), 9)",
+            ),
             ("crates/holdfast-wire/a.rs", "//! A.\n#[serde(default)]\n"),
             ("crates/holdfast-cli/src/a.rs", "//! A.\nfs::write(a, b)\n"),
             ("crates/a/src/a.rs", "use std::fs;\n"),

@@ -17,9 +17,6 @@ use holdfast_types::rfc3339;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 
-/// Maximum number of approver groups per policy that are checked for existence on a write.
-const GROUPS_MAX: usize = 100;
-
 /// Routes below `sys/`.
 pub static POLICY_ROUTES: &[Route] = &[
     Route::new(
@@ -356,8 +353,9 @@ fn missing_groups(ctx: &mut Context<'_>, policy: &Policy) -> Result<Vec<String>,
         .with(mounts::IDENTITY.to_string())
         .with("group-name");
     let mut missing = Vec::new();
-    for name in names.into_iter().take(GROUPS_MAX) {
-        if !ctx.txn.contains(&groups.clone().with(name.as_str()))? {
+    for name in names {
+        // This only warns, so the commit need not verify it.
+        if ctx.txn.peek(&groups.clone().with(name.as_str()))?.is_none() {
             missing.push(format!("\"{name}\""));
         }
     }

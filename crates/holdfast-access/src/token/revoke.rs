@@ -115,7 +115,9 @@ pub(crate) fn make_orphans(
     key: &str,
     budget: &mut Budget,
 ) -> Result<Revoked, TxnError> {
-    let children = txn.some_below(&children_name(key), budget.tokens + 1, REVOKED)?;
+    let children = txn
+        .some_below(&children_name(key), budget.tokens + 1, REVOKED)?
+        .batch();
     for child in &children {
         if budget.tokens == 0 {
             return Ok(Revoked::More);
@@ -182,14 +184,15 @@ fn visit(
     parent: Option<String>,
     budget: &Budget,
 ) -> Result<Step, TxnError> {
-    let limit = budget.tokens + 1;
-    let children = txn.some_below(&children_name(&key), limit, REVOKED)?;
-    let more = children.len() == limit;
+    let mut is_all = true;
+    let children = txn
+        .some_below(&children_name(&key), budget.tokens + 1, REVOKED)?
+        .reported(&mut is_all);
     Ok(Step {
         key,
         parent,
         children: children.into_iter(),
-        more,
+        more: !is_all,
     })
 }
 

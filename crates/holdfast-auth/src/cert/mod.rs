@@ -303,10 +303,7 @@ fn config(ctx: &mut Context<'_>) -> Result<Config, Refusal> {
     // got metadata. Its templated policies may rely on that.
     let roles = ctx.root().with("role");
     let is_new = ctx.txn.supports(FormatGate::CERT_AUTH_METADATA_OPT_IN)?
-        && ctx
-            .txn
-            .some_below(&roles, 1, ScanGuard::PointInTime)?
-            .is_empty();
+        && !ctx.txn.has_at_least(&roles, 1, ScanGuard::PointInTime)?;
     Ok(Config {
         no_alias_metadata: is_new,
         ..Config::default()

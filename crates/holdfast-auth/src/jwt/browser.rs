@@ -545,6 +545,7 @@ fn forget_expired(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
     for period in ctx
         .txn
         .some_below(&states, DELETED_AT_ONCE, ScanGuard::Repeated)?
+        .batch()
     {
         let expired = period
             .parse::<u64>()

@@ -154,7 +154,7 @@ async fn records_deleted_in_bulk_can_be_written_again() {
     node.commit(txn, SOON).await.unwrap();
     let mut txn = begin(&node).await;
     assert_eq!(
-        txn.count_below(&name(&["many"]), 10, ScanGuard::PointInTime)
+        txn.count_below(&name(&["many"]), ScanGuard::PointInTime)
             .unwrap(),
         1
     );
@@ -197,13 +197,14 @@ async fn listings_do_not_read_values() {
         303
     );
     assert_eq!(
-        txn.count_below(&name(&["dir"]), 1_000, ScanGuard::PointInTime)
+        txn.count_below(&name(&["dir"]), ScanGuard::PointInTime)
             .unwrap(),
         303
     );
     assert_eq!(
         txn.some_below(&name(&["dir"]), 1, ScanGuard::PointInTime)
             .unwrap()
+            .batch()
             .len(),
         1
     );

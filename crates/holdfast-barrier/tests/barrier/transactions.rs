@@ -175,7 +175,8 @@ async fn ordered_names_are_scanned_by_order() {
             10,
             ScanGuard::PointInTime,
         )
-        .unwrap();
+        .unwrap()
+        .batch();
     assert_eq!(
         due,
         [(5, vec!["5".to_owned()]), (900, vec!["900".to_owned()])]
@@ -189,6 +190,7 @@ async fn ordered_names_are_scanned_by_order() {
             ScanGuard::PointInTime
         )
         .unwrap()
+        .batch()
         .len(),
         2
     );

@@ -21,9 +21,6 @@ use zeroize::Zeroizing;
 
 /// How long Google may take to know a new account. Less than the time limit of a lookup.
 pub(super) const KNOWN_WITHIN: Duration = Duration::from_secs(20);
-/// Maximum number of keys of a Google service account that are searched for an uploaded key. Google
-/// allows ten per account.
-const KEYS_MAX: usize = 100;
 const TOKEN_CREATOR: &str = "roles/iam.serviceAccountTokenCreator";
 
 /// An access token. Has no `Debug`.
@@ -269,7 +266,8 @@ impl Client<'_> {
         let all = list["keys"].as_array().into_iter().flatten();
         let uploaded = all.filter(|key| key["keyOrigin"] != "GOOGLE_PROVIDED");
         let names = uploaded.filter_map(|key| key["name"].as_str());
-        let ids: Vec<String> = names.take(KEYS_MAX).map(id_of).collect();
+        // Google allows ten per account.
+        let ids: Vec<String> = names.map(id_of).collect();
         for id in ids {
             let url = format!("{keys}/{}?publicKeyType=TYPE_X509_PEM_FILE", escape(&id));
             let answer = self.call(Method::GET, url, None).await?;

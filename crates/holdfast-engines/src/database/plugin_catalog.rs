@@ -215,8 +215,7 @@ pub fn register(ctx: &mut Context<'_>, mut program: Program) -> Result<(), Refus
     let is_full = programs.is_empty()
         && ctx
             .txn
-            .count_below(&folder(), PLUGINS_MAX, ScanGuard::SoftLimit)?
-            >= PLUGINS_MAX;
+            .has_at_least(&folder(), PLUGINS_MAX, ScanGuard::SoftLimit)?;
     programs.retain(|other| other.version != program.version);
     if is_full || programs.len() >= PLUGIN_VERSIONS_MAX {
         return Err(Refusal::Invalid(format!(

@@ -37,12 +37,9 @@ fn walk(ctx: &mut Context<'_>, name: &Name) -> Result<Vec<String>, Refusal> {
 fn stored(ctx: &mut Context<'_>) -> Result<Vec<StoredSecret>, Refusal> {
     let paths = inherited::keys(ctx, "", walk)?;
     let reads = ctx.root().with(names::LAST_READ);
-    let reads = ctx.txn.read_below::<LastRead>(
-        &reads,
-        &mut Vec::new(),
-        LIST_KEYS_MAX,
-        ScanGuard::PointInTime,
-    )?;
+    let reads = ctx
+        .txn
+        .read_all_below::<LastRead>(&reads, ScanGuard::PointInTime)?;
     let reads: BTreeMap<String, LastRead> = reads.into_iter().collect();
     let secret = |path: String| StoredSecret {
         read_ms: Some(reads.get(&path).map_or(0, |read| read.at_ms)),

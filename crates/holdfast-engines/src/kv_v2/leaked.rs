@@ -6,9 +6,9 @@ use holdfast_contract::{Context, Refusal, Replacement};
 use serde_json::Value as Json;
 use std::collections::BTreeSet;
 
-/// Maximum number of versions from before a leak with which an incident compares a KV secret. A
-/// rollback to an older one counts as a rotation.
-const COMPARED_VERSIONS_MAX: usize = 16;
+/// Maximum number of versions from before a leak with which an incident compares a KV secret. With
+/// more, it cannot tell that the secret was rotated.
+const COMPARED_VERSIONS_MAX: usize = 100;
 
 /// The last words of keys that say where a credential is used, and stay the same when it is rotated.
 const ADDRESS_WORDS: [&str; 8] = [
@@ -48,11 +48,11 @@ pub(super) fn replacement(
     }
     let now = value(ctx, path, secret.current)?;
     let present: BTreeSet<String> = scalars(&now, &|_| true).into_iter().collect();
-    let readable = leaked
+    let mut readable = leaked
         .iter()
         .rev()
         .filter(|(_, version)| !version.destroyed);
-    for &(number, _) in readable.take(COMPARED_VERSIONS_MAX) {
+    for &(number, _) in readable.by_ref().take(COMPARED_VERSIONS_MAX) {
         let old = value(ctx, path, number)?;
         let mut secrets = scalars(&old, &|key| !is_address(key));
         if secrets.is_empty() && number == last {
@@ -64,7 +64,9 @@ pub(super) fn replacement(
             return Ok(Replacement::Pending);
         }
     }
-    Ok(Replacement::Complete)
+    Ok(readable
+        .next()
+        .map_or(Replacement::Complete, |_| Replacement::Unknown))
 }
 
 /// An incident can have more versions than a read set holds. They change only with the secret's record.

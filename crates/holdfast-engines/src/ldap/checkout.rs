@@ -14,8 +14,6 @@ use std::sync::Arc;
 
 /// How the ID of an imported check-out starts. Its account does not know the lease.
 pub(super) const IMPORTED: &str = "imported-";
-/// Maximum number of leases of an LDAP library set that are searched for an imported check-out.
-const SEARCHED_MAX: usize = 1_000;
 
 pub(super) static OUT_FIELDS: [Field; 2] = [
     in_path("name", "Name of the set."),
@@ -214,12 +212,18 @@ fn find_imported(ctx: &mut Context<'_>, set: &str, borrower: &mut Borrower) -> R
     }
     let (mount, directory) = (ctx.mount.id, format!("library/{set}/check-out/"));
     let names = leases::list(ctx.txn, ctx.namespace, mount, &directory)?;
-    for name in names.iter().take(SEARCHED_MAX) {
-        let path = format!("{directory}{name}");
-        if let Some(lease) = leases::load(ctx.txn, ctx.namespace, &LeaseId { mount, path })?
+    for name in names {
+        let id = LeaseId {
+            mount,
+            path: format!("{directory}{name}"),
+        };
+        let load = |ctx: &mut Context<'_>| Ok(leases::load(ctx.txn, ctx.namespace, &id)?);
+        if let Some(lease) = ctx.unverified(load)?
             && let LeaseData::CheckOut(out) = lease.data()?
             && out.id == borrower.id
         {
+            // Only this one joins the read set.
+            load(ctx)?;
             borrower.lease.clone_from(&lease.path);
             borrower.token_key.clone_from(&lease.token_key);
             break;

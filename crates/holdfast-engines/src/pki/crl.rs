@@ -518,7 +518,7 @@ pub(super) fn maintain(ctx: &mut Context<'_>, crl: &CrlConfig) -> Result<bool, R
         let built_ms = ctx.txn.load::<Head>(&name)?.map_or(0, |head| head.built_ms);
         let delta_ms = built_ms + crl.delta_interval_s() * 1000;
         let marks = unpublished(ctx, &publisher.signer);
-        let is_incomplete = ctx.txn.count_below(&marks, 1, ScanGuard::Repeated)? > 0;
+        let is_incomplete = ctx.txn.has_at_least(&marks, 1, ScanGuard::Repeated)?;
         let is_due = is_incomplete || end_ms <= now_ms + crl.grace_s() * 1000;
         let delta = (crl.enable_delta && delta_ms <= now_ms).then_some(Kind::Delta);
         // A list that cannot be built must not keep others from it.

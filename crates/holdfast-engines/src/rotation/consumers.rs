@@ -6,8 +6,8 @@ use holdfast_contract::{Context, LastRead, Refusal, SecretRead};
 
 /// Stands for tokens without an identity.
 const NOBODY: &str = "tokens without identity";
-/// Maximum number of consumers per credential that `sys/rotations` checks for a stale read.
-const SHOWN_MAX: usize = 100;
+/// Maximum number of consumers that one rotation or deletion forgets.
+const FORGOTTEN_AT_ONCE: usize = 100;
 
 fn reads<R: Rotating>(ctx: &Context<'_>, name: &str) -> Name {
     let kind = format!("{}-read", R::RECORDS.folder);
@@ -33,12 +33,9 @@ pub(super) fn behind<R: Rotating>(
     rotation: &Rotation,
 ) -> Result<Vec<String>, Refusal> {
     let reads = reads::<R>(ctx, name);
-    let read = ctx.txn.read_below::<LastRead>(
-        &reads,
-        &mut Vec::new(),
-        SHOWN_MAX,
-        ScanGuard::PointInTime,
-    )?;
+    let read = ctx
+        .txn
+        .read_all_below::<LastRead>(&reads, ScanGuard::PointInTime)?;
     let is_behind = |(name, read): &(String, LastRead)| {
         read.at_ms < rotation.changed_ms && !rotation.safeguards.is_canary_name(name)
     };
@@ -55,17 +52,12 @@ pub(super) fn forget_old<R: Rotating>(
     since_ms: u64,
 ) -> Result<(), Refusal> {
     let reads = reads::<R>(ctx, name);
-    for child in ctx
+    let all = ctx
         .txn
-        .list(&reads, ScanGuard::Repeated)?
-        .into_iter()
-        .take(SHOWN_MAX)
-    {
-        let consumer = reads.clone().with(child.segment);
-        let read = ctx.txn.load::<LastRead>(&consumer)?;
-        if read.is_some_and(|read| read.at_ms < since_ms) {
-            ctx.txn.delete(&consumer)?;
-        }
+        .read_all_below::<LastRead>(&reads, ScanGuard::Repeated)?;
+    let old = all.into_iter().filter(|(_, read)| read.at_ms < since_ms);
+    for (consumer, _) in old.take(FORGOTTEN_AT_ONCE) {
+        ctx.txn.delete(&reads.clone().with(consumer))?;
     }
     Ok(())
 }
@@ -77,7 +69,7 @@ pub(crate) fn forget_all<R: Rotating>(ctx: &mut Context<'_>, name: &str) -> Resu
         .txn
         .delete_below(
             &reads,
-            SHOWN_MAX,
+            FORGOTTEN_AT_ONCE,
             ScanGuard::Tolerated("a time of a read stays until the mount is removed"),
         )
         .map(drop)?)

@@ -1,6 +1,6 @@
 //! The state of all rotated credentials of a mount, for `sys/rotations`.
 
-use super::{RECORDS_MAX, Rotating, Rotation, Stage, consumers};
+use super::{Rotating, Rotation, Stage, consumers};
 use holdfast_barrier::ScanGuard;
 use holdfast_contract::{Context, Refusal, RotationStatus};
 
@@ -9,9 +9,7 @@ pub(crate) fn list<R: Rotating>(ctx: &mut Context<'_>) -> Result<Vec<RotationSta
     let all = R::RECORDS.parent(ctx);
     let mut found = Vec::new();
     // A transaction cannot verify the reads of so many records, and a list does not need it.
-    let mut records =
-        ctx.txn
-            .read_below::<R>(&all, &mut Vec::new(), RECORDS_MAX, ScanGuard::PointInTime)?;
+    let mut records = ctx.txn.read_all_below::<R>(&all, ScanGuard::PointInTime)?;
     records.sort_by(|one, other| one.0.cmp(&other.0));
     for (name, record) in &records {
         let rotation = record.rotation();

@@ -89,8 +89,7 @@ impl<T: Stored> Collection<T> {
     ) -> Result<bool, Refusal> {
         Ok(ctx
             .txn
-            .count_below(&self.parent(ctx), count, ScanGuard::SoftLimit)?
-            >= count)
+            .has_at_least(&self.parent(ctx), count, ScanGuard::SoftLimit)?)
     }
 
     /// Claims accounts for a new record. Returns whether a stored one `matches` them.

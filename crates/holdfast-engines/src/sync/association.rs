@@ -268,7 +268,7 @@ pub(super) fn name(
 }
 
 fn below(txn: &mut Txn, name: &Name, guard: ScanGuard<'_>) -> Result<Vec<Association>, TxnError> {
-    let found = txn.read_below(name, &mut Vec::new(), usize::MAX, guard)?;
+    let found = txn.read_all_below(name, guard)?;
     let mut found: Vec<Association> = found.into_iter().map(|(_, found)| found).collect();
     found.sort_by(|one, other| (one.mount, &one.path).cmp(&(other.mount, &other.path)));
     Ok(found)
@@ -318,9 +318,7 @@ pub(super) fn add(ctx: &mut Context<'_>, new: &[Association]) -> Result<(), Refu
         return Ok(());
     }
     let records = records(ctx.namespace);
-    let present = ctx
-        .txn
-        .count_below(&records, ASSOCIATIONS_MAX, ScanGuard::SoftLimit)?;
+    let present = ctx.txn.count_below(&records, ScanGuard::SoftLimit)?;
     if present + new.len() > ASSOCIATIONS_MAX {
         let text = format!("a namespace can have at most {ASSOCIATIONS_MAX} secrets with copies");
         return Err(Refusal::Invalid(text));
@@ -329,8 +327,7 @@ pub(super) fn add(ctx: &mut Context<'_>, new: &[Association]) -> Result<(), Refu
     if !ctx.txn.contains(&namespace)? {
         if ctx
             .txn
-            .count_below(&used(), NAMESPACES_MAX, ScanGuard::SoftLimit)?
-            == NAMESPACES_MAX
+            .has_at_least(&used(), NAMESPACES_MAX, ScanGuard::SoftLimit)?
         {
             let text = format!("at most {NAMESPACES_MAX} namespaces can have secrets with copies");
             return Err(Refusal::Invalid(text));

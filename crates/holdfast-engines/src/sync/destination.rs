@@ -326,8 +326,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     if known.is_none()
         && ctx
             .txn
-            .count_below(&all(ctx.namespace), DESTINATIONS_MAX, ScanGuard::SoftLimit)?
-            == DESTINATIONS_MAX
+            .has_at_least(&all(ctx.namespace), DESTINATIONS_MAX, ScanGuard::SoftLimit)?
     {
         let text = format!("a namespace can have at most {DESTINATIONS_MAX} destinations");
         return Err(Refusal::Invalid(text));

@@ -71,10 +71,8 @@ pub struct Due {
 /// # Errors
 /// When the disk fails, or a record cannot be decrypted.
 pub fn namespaces(txn: &mut Txn) -> Result<Vec<NamespaceId>, TxnError> {
-    let ids = txn
-        .some_below(&used(), NAMESPACES_MAX, ScanGuard::Repeated)?
-        .into_iter();
-    let parsed = ids.map(|id| id.parse::<NamespaceId>());
+    let ids = txn.list(&used(), ScanGuard::Repeated)?.into_iter();
+    let parsed = ids.map(|id| id.segment.parse::<NamespaceId>());
     let parsed: Result<Vec<_>, _> = parsed.collect();
     parsed.map_err(|_| TxnError::Corrupt("namespace"))
 }

@@ -15,8 +15,6 @@ use std::time::Duration;
 
 /// The time between runs if no key is due earlier.
 const EVERY: Duration = Duration::from_secs(60 * 60);
-/// Maximum number of transit keys per mount that `sys/rotations` lists.
-const LISTED_MAX: usize = 1_000;
 /// Maximum number of transit keys rotated per run of the job. The rest follow a second later.
 const ROTATED_AT_ONCE_MAX: usize = 50;
 
@@ -195,16 +193,11 @@ fn rotate_due(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
 pub(super) fn list(ctx: &mut Context<'_>) -> Result<Vec<RotationStatus>, Refusal> {
     let directory = ctx.root().with("rotation");
     let mut shown = Vec::new();
-    for entry in ctx
-        .txn
-        .list(&directory, ScanGuard::PointInTime)?
-        .into_iter()
-        .take(LISTED_MAX)
-    {
+    for entry in ctx.txn.list(&directory, ScanGuard::PointInTime)? {
         let Some((_, name)) = entry.segment.split_once('-') else {
             continue;
         };
-        let Some(key) = KEYS.load(ctx, name)? else {
+        let Some(key) = ctx.unverified(|ctx| KEYS.load(ctx, name))? else {
             continue;
         };
         let changed_ms = key.rotate_at_ms.saturating_sub(key.auto_rotate_s * 1000);

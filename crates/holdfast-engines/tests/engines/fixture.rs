@@ -248,7 +248,7 @@ impl Mounted {
         let mut lookups = Lookups::default();
         let ctx = self.context(&mut txn, &caller, &mut lookups, &|_| false);
         let name = ctx.root().with(segment);
-        txn.count_below(&name, 10_000, ScanGuard::PointInTime)
+        txn.count_below(&name, ScanGuard::PointInTime)
             .expect("the table in memory is sound")
     }
 

@@ -55,8 +55,7 @@ pub(crate) fn save<T: Setting>(
         && !ctx.txn.contains(&at)?
         && ctx
             .txn
-            .count_below(&all, T::COUNT_MAX, ScanGuard::SoftLimit)?
-            >= T::COUNT_MAX
+            .has_at_least(&all, T::COUNT_MAX, ScanGuard::SoftLimit)?
     {
         let text = format!("there can be at most {} of these", T::COUNT_MAX);
         return Err(Refusal::Invalid(text));

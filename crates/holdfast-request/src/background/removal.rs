@@ -125,7 +125,7 @@ pub(crate) fn namespaces_step(txn: &mut Txn, turn: &mut Turn) -> Result<bool, Tx
 
 /// Revokes the leases of a mount, then deletes its data. Returns whether anything was done.
 fn mount_step(txn: &mut Txn, namespace: NamespaceId, mount: MountId) -> Result<bool, TxnError> {
-    if leases::count(txn, namespace, mount, 1, REMOVED)? == 0 {
+    if !leases::exist(txn, namespace, mount, REMOVED)? {
         if !remove_aliases(txn, namespace, mount)? {
             delete_data(txn, namespace, mount)?;
         }

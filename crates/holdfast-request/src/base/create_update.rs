@@ -13,8 +13,6 @@ use zeroize::Zeroizing;
 pub(crate) const SETTING: &str = "vault_create_update";
 /// Maximum size in bytes of the policies that `sys/migration` examines. With more, its list is marked as incomplete.
 const EXAMINED_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Maximum number of namespaces whose policies `sys/migration` examines. The key of each is in the read set.
-const NAMESPACES_MAX: usize = 3_500;
 /// Maximum number of affected policy rules that `sys/migration` lists. With more, the list is marked as incomplete.
 const AFFECTED_MAX: usize = 10_000;
 
@@ -71,18 +69,18 @@ pub(crate) fn status(txn: &mut Txn, kinds: &Kinds) -> Result<CreateUpdateStatus,
         return Ok(status);
     }
     status.routes = switched_routes(kinds);
-    let (mut all, mut mounted) = (namespaces::with_root(txn)?, MountedRoutes::default());
-    status.complete = all.len() <= NAMESPACES_MAX;
-    all.truncate(NAMESPACES_MAX);
+    let (all, mut mounted) = (namespaces::with_root(txn)?, MountedRoutes::default());
     for namespace in &all {
-        for mount in mounts::some(txn, namespace.id, usize::MAX)? {
+        for mount in Txn::unverified(txn, |txn| mounts::committed(txn, namespace.id))? {
             mounted.add(&status.routes, &namespace.path, &mount.path, &mount.kind);
         }
     }
     let (affected, mut bytes) = (&mut status.affected, 0);
     'scan: for namespace in &all {
         let mut cursor = Vec::new();
-        while let page @ [_, ..] = &policies::page(txn, namespace.id, &mut cursor)?[..] {
+        while let page @ [_, ..] =
+            &Txn::unverified(txn, |txn| policies::page(txn, namespace.id, &mut cursor))?[..]
+        {
             for (name, stored) in page {
                 // A policy that cannot be parsed denies everything, before and after the switch.
                 if let Some(policy) = stored.policy() {

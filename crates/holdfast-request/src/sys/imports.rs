@@ -114,11 +114,11 @@ fn run(
 fn is_empty(ctx: &mut Context<'_>, entry: &MountEntry) -> Result<bool, Refusal> {
     let root = Name::new(ctx.namespace, Class::Engine).with(entry.id.to_string());
     Ok(entry.kind == "kv"
-        && ctx.txn.count_below(
+        && !ctx.txn.has_at_least(
             &root,
             1,
             ScanGuard::Tolerated("a first write meanwhile ends with the mount, as at an unmount"),
-        )? == 0)
+        )?)
 }
 
 /// A mount with the identity of another one, and default settings.
@@ -168,7 +168,7 @@ fn check_accessor(ctx: &mut Context<'_>, path: &str, accessor: &str) -> Result<(
     }
     let mut is_taken = mounts::is_imported(ctx.txn, ctx.namespace, accessor)?;
     if is_auth {
-        let all = mounts::some_within(ctx.txn, ctx.namespace, "auth/", usize::MAX)?;
+        let all = mounts::committed_within(ctx.txn, ctx.namespace, "auth/")?;
         for other in all.iter().filter(|other| other.accessor == accessor) {
             // This transaction may have removed it.
             is_taken |= mounts::at(ctx.txn, ctx.namespace, &other.path)?

@@ -433,7 +433,7 @@ fn disable(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         return Err(Refusal::Invalid(text));
     }
     // Most mounts have few leases: their secrets are removed before the answer. The leader removes the others.
-    let ended = leases::first_below(ctx.txn, ctx.namespace, entry.id, "", REVOKED_AT_ONCE)?;
+    let ended = leases::first_below(ctx.txn, ctx.namespace, entry.id, "", REVOKED_AT_ONCE)?.batch();
     for id in &ended {
         leases::end(ctx.txn, ctx.namespace, id)?;
     }

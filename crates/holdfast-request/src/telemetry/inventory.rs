@@ -6,7 +6,7 @@ use crate::base::Base;
 use crate::features::leases::counts::count_irrevocable;
 use holdfast_contract::mount_walk::MountWalk;
 use holdfast_contract::{Lookups, MountEntry, NextSecrets, Refusal, SecretAge, mounts};
-use holdfast_types::{NamespaceId, limits::LIST_KEYS_MAX};
+use holdfast_types::NamespaceId;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -99,7 +99,7 @@ impl Inventory {
             if !txn.has_namespace(namespace)? {
                 continue;
             }
-            let all = mounts::some(&mut txn, namespace, LIST_KEYS_MAX)?;
+            let all = mounts::committed(&mut txn, namespace)?;
             drop(txn);
             for mount in &all {
                 let stored = mount.kind(&base.kinds).and_then(|kind| kind.stored);

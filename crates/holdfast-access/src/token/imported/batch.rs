@@ -265,13 +265,11 @@ pub fn close_batch_keys(txn: &mut Txn) -> Result<(), TxnError> {
     keys.issued_until_ms = keys.issued_until_ms.min(txn.stamp_ms());
     let guard =
         ScanGuard::Tolerated("the tokens of a namespace that moves meanwhile may end early");
-    let homes = txn.read_below::<BatchNamespace>(
-        &name(ALL).with("namespace"),
-        &mut Vec::new(),
-        NAMESPACES_MAX + 1,
-        guard,
-    )?;
-    if homes.len() <= NAMESPACES_MAX {
+    let mut is_all = true;
+    let homes = txn
+        .read_first_below::<BatchNamespace>(&name(ALL).with("namespace"), NAMESPACES_MAX, guard)?
+        .reported(&mut is_all);
+    if is_all {
         keys.kept_ms = 0;
     }
     for (_, home) in homes {
@@ -330,7 +328,7 @@ pub(super) fn remove_keys(ctx: &mut Context<'_>, _: &str) -> Result<(), Refusal>
 /// The longest TTL of a batch token of the token store or of a migrated auth method.
 fn longest_ttl_ms(txn: &mut Txn, namespace: NamespaceId) -> Result<u64, TxnError> {
     let mut longest_s = 0;
-    for mount in mounts::some(txn, namespace, usize::MAX)? {
+    for mount in mounts::committed(txn, namespace)? {
         let may_issue = mount.is_auth() && mount.token_type != MountTokenType::Service;
         if mount.max_ttl_s() > longest_s
             && (mount.id == mounts::TOKEN

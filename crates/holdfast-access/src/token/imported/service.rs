@@ -14,7 +14,7 @@ use crate::token::keys::{
 use crate::token::record::{AccessorRecord, Expiry, State, TokenRecord};
 use crate::token::text::ACCESSOR_LEN;
 use crate::token::{revoke, revoke_later, revoke_orphan, validate};
-use holdfast_barrier::{FormatGate, Name, ScanGuard, Stored, Txn, TxnError};
+use holdfast_barrier::{Bounded, FormatGate, Name, ScanGuard, Stored, Txn, TxnError};
 use holdfast_contract::{
     Context, Issuer, Refusal, check_networks, described, mounts, namespaces, normal_name,
 };
@@ -376,21 +376,19 @@ pub(super) fn remove(ctx: &mut Context<'_>, accessor: &str) -> Result<(), Refusa
 fn revoke_own_children(txn: &mut Txn, key: &str) -> Result<bool, TxnError> {
     let children = txn.some_below(
         &children_name(key),
-        CHILDREN_MAX + 1,
+        CHILDREN_MAX,
         ScanGuard::Tolerated("a child created meanwhile becomes an orphan"),
     )?;
-    if children.len() > CHILDREN_MAX {
+    let Bounded::All(children) = children else {
         return Ok(false);
-    }
+    };
     for child in children {
         // Unlike `load`, this leaves the read set alone, which is too small for so many tokens.
-        let found = txn.read_below::<TokenRecord>(
+        let found = txn.read_any::<TokenRecord>(
             &token_name(&child),
-            &mut Vec::new(),
-            1,
             ScanGuard::Tolerated("a child created meanwhile becomes an orphan"),
         )?;
-        if found.iter().any(|(_, own)| !is_imported(&own.accessor)) {
+        if found.is_some_and(|own| !is_imported(&own.accessor)) {
             revoke_later(txn, &child)?;
         }
     }

@@ -8,7 +8,6 @@ use crate::base::Base;
 use holdfast_barrier::{Name, Stored, Txn};
 use holdfast_contract::{Job, Refusal, mounts};
 use holdfast_lease::jobs::run_by;
-use holdfast_types::limits::LIST_KEYS_MAX;
 use holdfast_types::{Class, MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -89,7 +88,7 @@ fn mounts_with_jobs(
     if !txn.has_namespace(namespace)? {
         return Ok(Vec::new());
     }
-    let all = mounts::some(&mut txn, namespace, LIST_KEYS_MAX)?;
+    let all = mounts::committed(&mut txn, namespace)?;
     let jobs = all.iter().filter_map(|mount| {
         let kind = mount.kind(&base.kinds)?;
         (!kind.jobs.is_empty()).then_some((mount.id, kind.jobs))

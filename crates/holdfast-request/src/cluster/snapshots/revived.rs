@@ -20,7 +20,7 @@ fn swept() -> Name {
 pub(super) async fn delete_all(base: &Base) -> Result<(), Refusal> {
     while let Some(id) = unswept(base)? {
         for namespace in base.all_namespaces()? {
-            let all = match mounts::some(&mut base.begin_local()?, namespace, usize::MAX) {
+            let all = match mounts::committed(&mut base.begin_local()?, namespace) {
                 Err(TxnError::NoNamespace) => continue,
                 all => all?,
             };

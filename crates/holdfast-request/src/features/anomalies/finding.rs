@@ -287,8 +287,7 @@ fn has_share(
     let were_read = all.clone().with("entity");
     if counts.known(&were_read).is_none() {
         counts.add(were_read);
-        let found =
-            txn.read_below::<Finding>(all, &mut Vec::new(), FINDINGS_MAX, ScanGuard::SoftLimit)?;
+        let found = txn.read_all_below::<Finding>(all, ScanGuard::SoftLimit)?;
         for (_, finding) in found.iter().filter(|(_, one)| one.is_open(now_ms)) {
             counts.add(share(all, &finding.entity_id));
         }
@@ -309,8 +308,7 @@ fn has_room(
     if count != FINDINGS_MAX {
         return Ok(count < FINDINGS_MAX);
     }
-    let found =
-        txn.read_below::<Finding>(&all, &mut Vec::new(), FINDINGS_MAX, ScanGuard::SoftLimit)?;
+    let found = txn.read_all_below::<Finding>(&all, ScanGuard::SoftLimit)?;
     let expected = found.iter().map(|(_, finding)| finding.expected_ms);
     let first_ms = expected.filter(|expected_ms| *expected_ms > 0).min();
     for (id, finding) in found {

@@ -300,7 +300,7 @@ impl Counts {
         if let Some(count) = self.0.get(parent) {
             return Ok(*count);
         }
-        let count = txn.count_below(parent, limit, ScanGuard::SoftLimit)?;
+        let count = txn.count_below(parent, ScanGuard::SoftLimit)?.min(limit);
         self.0.insert(parent.clone(), count);
         Ok(count)
     }

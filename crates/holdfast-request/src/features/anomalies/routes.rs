@@ -4,7 +4,7 @@ use crate::features::anomalies::{
     ENTITY_FINDINGS_MAX, FINDINGS_MAX, Finding, Secret, Settings, findings,
 };
 use holdfast_access::{Capability, acl_of_caller};
-use holdfast_barrier::{Name, ScanGuard};
+use holdfast_barrier::{Name, ScanGuard, Txn};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route, namespaces,
 };
@@ -15,9 +15,6 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Maximum number of namespaces per listing of unusual access. The transaction reads two records of
-/// each.
-const NAMESPACES_MAX: usize = 1_000;
 /// Maximum number of findings per listing of unusual access. A longer list is truncated.
 const SHOWN_MAX: usize = 1_000;
 /// Maximum learning period in seconds for the detection of unusual access. Without a limit, a
@@ -73,19 +70,20 @@ fn visible(
     let caller = ctx.caller.ok_or(Refusal::Denied)?;
     let acl = acl_of_caller(ctx.txn, caller, ctx.namespace_path)?;
     let mut visible = vec![(ctx.namespace, String::new())];
-    let below = namespaces::all_below(ctx.txn, ctx.namespace)?;
-    for id in below.into_iter().take(NAMESPACES_MAX) {
-        let Some(namespace) = namespaces::by_id(ctx.txn, id)? else {
-            continue;
-        };
-        let below = namespace.below(ctx.namespace_path).unwrap_or_default();
-        let path = format!("{below}{}{}", ctx.mount.path, call.path);
-        if CanonPath::parse(&path).is_ok_and(|path| acl.allows(&path, capability))
-            && acl.has_sudo(&path)
-            && namespaces::check_lock(ctx.txn, &namespace).is_ok()
-        {
-            visible.push((id, below.to_owned()));
-        }
+    for id in namespaces::all_below(ctx.txn, ctx.namespace)? {
+        let below = ctx.unverified(|ctx| {
+            let Some(namespace) = namespaces::by_id(ctx.txn, id)? else {
+                return Ok(None);
+            };
+            let below = namespace.below(ctx.namespace_path).unwrap_or_default();
+            let path = format!("{below}{}{}", ctx.mount.path, call.path);
+            let is_visible = CanonPath::parse(&path)
+                .is_ok_and(|path| acl.allows(&path, capability))
+                && acl.has_sudo(&path)
+                && !namespaces::is_locked(ctx.txn, &namespace)?;
+            Ok(is_visible.then(|| below.to_owned()))
+        })?;
+        visible.extend(below.map(|below| (id, below)));
     }
     Ok(visible)
 }
@@ -100,16 +98,12 @@ fn known<'a>(ctx: &Context<'_>, below: &str, finding: &'a Finding) -> Vec<&'a Se
 fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let now_ms = ctx.now_ms();
     let mut shown = Vec::new();
-    let visible = visible(ctx, call, Capability::Read)?;
-    let mut is_complete = visible.len() <= NAMESPACES_MAX;
-    for (namespace, below) in visible {
+    let mut is_complete = true;
+    for (namespace, below) in visible(ctx, call, Capability::Read)? {
         let all = findings(namespace);
-        let found = ctx.txn.read_below::<Finding>(
-            &all,
-            &mut Vec::new(),
-            FINDINGS_MAX,
-            ScanGuard::PointInTime,
-        )?;
+        let found = Txn::unverified(ctx.txn, |txn| {
+            txn.read_all_below::<Finding>(&all, ScanGuard::PointInTime)
+        })?;
         let mut entities: BTreeMap<&str, usize> = BTreeMap::new();
         for (_, finding) in found.iter().filter(|(_, one)| one.is_open(now_ms)) {
             *entities.entry(&finding.entity_id).or_default() += 1;
@@ -130,7 +124,7 @@ fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     }
     shown.sort_by_key(|(last_ms, _)| Reverse(*last_ms));
     let shown: Vec<Json> = shown.into_iter().map(|(_, finding)| finding).collect();
-    let reply = Reply::json(json!({ "findings": shown }));
+    let reply = Reply::json(json!({ "findings": shown, "complete": is_complete }));
     if is_complete {
         return Ok(reply);
     }
@@ -168,7 +162,7 @@ fn find(
     let now_ms = ctx.now_ms();
     for (namespace, below) in visible(ctx, call, capability)? {
         let name = findings(namespace).with(call.param("id"));
-        if let Some(finding) = ctx.txn.load::<Finding>(&name)?
+        if let Some(finding) = Txn::unverified(ctx.txn, |txn| txn.load::<Finding>(&name))?
             && finding.is_open(now_ms)
             && !known(ctx, &below, &finding).is_empty()
         {

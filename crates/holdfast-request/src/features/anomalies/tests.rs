@@ -97,8 +97,7 @@ async fn flood_cannot_grow_the_stored_state() {
     let (core, mount) = node().await;
     let count = |name: &holdfast_barrier::Name| {
         let mut txn = core.barrier().begin_local().unwrap();
-        txn.count_below(name, usize::MAX, ScanGuard::PointInTime)
-            .unwrap()
+        txn.count_below(name, ScanGuard::PointInTime).unwrap()
     };
     let profiles = profile::profiles_of_mount(NamespaceId::ROOT, mount.id);
     for number in 0..250 {
@@ -141,8 +140,7 @@ async fn invented_names_hide_nobody() {
         compare(&core).await.unwrap();
         let mut txn = core.barrier().begin_local().unwrap();
         let all = findings(NamespaceId::ROOT);
-        txn.count_below(&all, usize::MAX, ScanGuard::PointInTime)
-            .unwrap()
+        txn.count_below(&all, ScanGuard::PointInTime).unwrap()
     };
     let usual = ["db".to_owned()];
     let invented: Vec<String> = (0..200).map(|number| format!("token-{number}")).collect();

@@ -453,10 +453,8 @@ pub(crate) fn resume(ctx: &mut Context<'_>, token: Zeroizing<String>) -> Result<
 
 /// All waiting requests with their accessors. Some may have ended.
 pub(crate) fn all(txn: &mut Txn, home: NamespaceId) -> Result<Vec<(String, Waiting)>, Refusal> {
-    let mut all = txn.read_below::<Waiting>(
+    let mut all = txn.read_all_below::<Waiting>(
         &names(home),
-        &mut Vec::new(),
-        WAITING_MAX,
         ScanGuard::Tolerated("a request that is repeated meanwhile waits twice"),
     )?;
     all.sort_by_key(|(_, waiting)| waiting.created_ms);

@@ -13,8 +13,6 @@ use holdfast_types::CanonPath;
 use serde_json::{Value as Json, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Maximum number of mounts that `sys/access` searches for users and roles.
-const MOUNTS_MAX: usize = 10_000;
 const DENIED: &str = "your token cannot list or read some users and roles of auth methods";
 
 /// The route below a mount that lists what can log in, and what its entries are.
@@ -59,11 +57,7 @@ pub(super) fn holders(
         groups: BTreeMap::new(),
         logins: Logins::default(),
     };
-    let mut all = mounts::some(ctx.txn, ctx.namespace, MOUNTS_MAX)?;
-    if all.len() == MOUNTS_MAX {
-        search.gap(format!("only {MOUNTS_MAX} mounts were examined"));
-    }
-    all.retain(MountEntry::is_auth);
+    let mut all = mounts::committed_within(ctx.txn, ctx.namespace, "auth/")?;
     all.sort_by(|one, other| one.path.cmp(&other.path));
     for mount in &all {
         search.groups.clear();

@@ -20,6 +20,7 @@ use holdfast_types::CanonPath;
 use holdfast_types::limits::{CAPABILITY_PATHS_MAX, TXN_ASSERTS_MAX};
 use holdfast_wire::{PathAccess, TokenWithAccess, response};
 use serde_json::{Value as Json, json};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 /// Maximum number of policies that `sys/access` examines. The transaction reads each.
@@ -605,7 +606,10 @@ fn shown_rule((policy, rule): (&str, &Rule)) -> Json {
 
 fn access(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let path = parse_path("path", call.param("path"))?;
-    let mut data = who(ctx, path)?;
+    let mut data = match who(ctx, path)? {
+        ControlFlow::Break(data) => data,
+        ControlFlow::Continue(again) => return Ok(again),
+    };
     let applying = data["policies"].as_array().into_iter().flatten();
     let applying: Vec<String> = applying
         .filter_map(|policy| policy["policy"].as_str().map(str::to_owned))
@@ -613,8 +617,7 @@ fn access(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let policies_read = policies::list(ctx.txn, ctx.namespace)?
         .len()
         .min(POLICIES_MAX);
-    let tokens_read = data["tokens"].as_array().map_or(0, Vec::len);
-    let reads_left = READS_MAX.saturating_sub(policies_read + tokens_read);
+    let reads_left = READS_MAX.saturating_sub(policies_read);
     let mut logins = logins::holders(ctx, &applying, reads_left)?;
     if data["complete"] == false {
         let gap = "there are too many policies, tokens, entities or groups to examine all";
@@ -626,8 +629,12 @@ fn access(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(Reply::data(data))
 }
 
-/// The policies that apply to a path, and the tokens, entities and groups that have them.
-pub(crate) fn who(ctx: &mut Context<'_>, path: CanonPath) -> Result<Object, Refusal> {
+/// The policies that apply to a path, and the tokens, entities and groups that have them. Continues as
+/// [`tokens::search`] does.
+pub(crate) fn who(
+    ctx: &mut Context<'_>,
+    path: CanonPath,
+) -> Result<ControlFlow<Object, Reply>, Refusal> {
     let any = [Operation::Read, Operation::Write, Operation::List];
     let scope = namespaces::by_id(ctx.txn, ctx.namespace)?;
     let scope = scope.ok_or(Refusal::Internal("unknown namespace"))?;
@@ -648,7 +655,11 @@ pub(crate) fn who(ctx: &mut Context<'_>, path: CanonPath) -> Result<Object, Refu
         policies.cloned().collect()
     };
     let wanted = |record: &TokenRecord| !own(record).is_empty();
-    let (found, all_tokens) = tokens::search(ctx.txn, ctx.namespace, SHOWN_MAX, wanted)?;
+    let mut all_tokens = true;
+    let found = match tokens::search(ctx, SHOWN_MAX, wanted)? {
+        ControlFlow::Break(found) => found.reported(&mut all_tokens),
+        ControlFlow::Continue(again) => return Ok(ControlFlow::Continue(again)),
+    };
     let token = |record: &Arc<TokenRecord>| TokenWithAccess {
         accessor: record.accessor.clone(),
         display_name: record.display_name.clone(),
@@ -658,9 +669,9 @@ pub(crate) fn who(ctx: &mut Context<'_>, path: CanonPath) -> Result<Object, Refu
     // Those from before a restore are still stored, but nobody can use them.
     let is_usable = |record: &&Arc<TokenRecord>| !ctx.txn.was_restored_since(record.created_ms);
     let tokens = found.values().filter(is_usable).map(token).collect();
-    let (holders, all_holders) =
-        holdfast_identity::holders(ctx.txn, ctx.namespace, &applying, EXAMINED_MAX)?;
-    complete &= all_tokens && all_holders && holders.len() <= SHOWN_MAX;
+    let holders = holdfast_identity::holders(ctx.txn, ctx.namespace, &applying, EXAMINED_MAX)?
+        .reported(&mut complete);
+    complete &= all_tokens && holders.len() <= SHOWN_MAX;
     let holders = holders.into_iter().take(SHOWN_MAX).map(|holder| {
         json!({ "type": holder.kind, "id": holder.id, "name": holder.name, "policies": holder.policies })
     });
@@ -670,9 +681,8 @@ pub(crate) fn who(ctx: &mut Context<'_>, path: CanonPath) -> Result<Object, Refu
         complete,
     };
     let displayed = json!({ "path": path.to_string(), "policies": shown, "identities": holders.collect::<Json>() });
-    Ok(Reply::json(response(&facts, displayed))
-        .data
-        .unwrap_or_default())
+    let reply = Reply::json(response(&facts, displayed));
+    Ok(ControlFlow::Break(reply.data.unwrap_or_default()))
 }
 
 /// What a stored policy grants on a path, given with its [`names`]; `None` if no rule matches. Templates count as wildcards.

@@ -229,8 +229,10 @@ impl Preview {
     /// The groups and entities that have the policy, and the members of these groups.
     fn identities(&mut self, ctx: &mut Context<'_>) -> Result<(), Refusal> {
         let wanted = [self.name.to_string()];
-        let (found, is_all) =
-            holdfast_identity::holders(ctx.txn, ctx.namespace, &wanted, super::EXAMINED_MAX)?;
+        let mut is_all = true;
+        let found =
+            holdfast_identity::holders(ctx.txn, ctx.namespace, &wanted, super::EXAMINED_MAX)?
+                .reported(&mut is_all);
         let (groups, entities): (Vec<_>, Vec<_>) =
             found.into_iter().partition(|holder| holder.kind == "group");
         let direct: BTreeSet<String> = entities.into_iter().map(|holder| holder.id).collect();
@@ -323,7 +325,8 @@ impl Preview {
     fn tokens(&mut self, ctx: &mut Context<'_>) -> Result<(), Refusal> {
         let name = self.name.to_string();
         let has_it = |record: &TokenRecord| record.policies.contains(&name);
-        let (found, is_all) = tokens::search(ctx.txn, ctx.namespace, HOLDERS_MAX, has_it)?;
+        let mut is_all = true;
+        let found = tokens::search_once(ctx, HOLDERS_MAX, has_it)?.reported(&mut is_all);
         if !is_all {
             self.gap(TOO_MANY);
         }

@@ -1,11 +1,14 @@
 //! The leaked credential, and what its policies allow.
 
 use holdfast_access::{Acl, TokenRecord, acl_with, tokens};
-use holdfast_barrier::ScanGuard;
-use holdfast_contract::{Context, Fields, MountEntry, Namespace, Refusal, mounts, namespaces};
+use holdfast_barrier::{Bounded, Txn};
+use holdfast_contract::{
+    Context, Fields, MountEntry, Namespace, Refusal, Reply, mounts, namespaces,
+};
 use holdfast_types::limits::PATH_BYTES_MAX;
 use holdfast_types::{CanonPath, NamespaceId};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 /// Maximum number of tokens that incident response examines per leaked credential.
@@ -13,10 +16,8 @@ pub(super) const TOKENS_MAX: usize = 500;
 /// Maximum number of distinct combinations of namespace, entity and policies that incident response
 /// examines per leaked credential.
 const RIGHTS_MAX: usize = 50;
-/// Maximum number of namespaces that incident response examines per leaked credential.
-const NAMESPACES_MAX: usize = 500;
-/// Maximum number of mounts that incident response examines per namespace.
-const MOUNTS_MAX: usize = 2_000;
+/// Number of mounts after which incident response examines no further namespace.
+const MOUNTS_MAX: usize = 100_000;
 
 /// Paths on which a token can give rights to others.
 const GRANTING: [&str; 18] = [
@@ -43,6 +44,8 @@ const GRANTING: [&str; 18] = [
 /// What a request names.
 pub(super) enum Selected {
     Credential(Credential),
+    /// The search for the entity's tokens continues with this reply.
+    Searching(Box<Reply>),
     /// The secret at a path.
     Path(String),
     /// The credential was revoked, and an incident is open.
@@ -64,7 +67,7 @@ pub(super) struct Credential {
     /// The entity is disabled.
     pub(super) disabled: bool,
     /// Its tokens and their descendants, by keyed hash.
-    pub(super) tokens: BTreeMap<String, Arc<TokenRecord>>,
+    pub(super) tokens: tokens::TokenRecords,
     /// Whether these are all tokens with all their rights.
     pub(super) complete: bool,
     rights: Vec<Rights>,
@@ -156,7 +159,9 @@ fn with_text(ctx: &mut Context<'_>, token: &str) -> Result<Selected, Refusal> {
 }
 
 fn of_token(ctx: &mut Context<'_>, key: String) -> Result<Selected, Refusal> {
-    let (tokens, complete) = tokens::with_descendants(ctx.txn, vec![key.clone()], TOKENS_MAX)?;
+    let mut complete = true;
+    let tokens =
+        tokens::with_descendants(ctx.txn, vec![key.clone()], TOKENS_MAX)?.reported(&mut complete);
     let record = tokens.get(&key);
     let record = record.ok_or(Refusal::Internal("valid token without a record"))?;
     let mut credential = Credential {
@@ -181,7 +186,11 @@ fn of_entity(ctx: &mut Context<'_>, id: &str) -> Result<Selected, Refusal> {
     };
     let id = &identity.id;
     let own = |record: &TokenRecord| record.entity_id == *id;
-    let (own, all) = tokens::search(ctx.txn, ctx.namespace, TOKENS_MAX, own)?;
+    let mut complete = true;
+    let own = match tokens::search(ctx, TOKENS_MAX, own)? {
+        ControlFlow::Break(own) => own.reported(&mut complete),
+        ControlFlow::Continue(again) => return Ok(Selected::Searching(Box::new(again))),
+    };
     // The rights of tokens that are already revoked are known only to the plan that was made before.
     if disabled && super::open::load(ctx, id)?.is_some() {
         let tokens = own.values().map(|record| record.accessor.clone());
@@ -192,7 +201,7 @@ fn of_entity(ctx: &mut Context<'_>, id: &str) -> Result<Selected, Refusal> {
     }
     let keys = own.into_keys().collect();
     let aliases = identity.aliases.iter();
-    let (tokens, complete) = tokens::with_descendants(ctx.txn, keys, TOKENS_MAX)?;
+    let tokens = tokens::with_descendants(ctx.txn, keys, TOKENS_MAX)?.reported(&mut complete);
     let mut credential = Credential {
         kind: "entity",
         id: id.clone(),
@@ -200,7 +209,7 @@ fn of_entity(ctx: &mut Context<'_>, id: &str) -> Result<Selected, Refusal> {
         logins: aliases.map(|alias| alias.name.clone()).collect(),
         disabled,
         tokens,
-        complete: complete && all,
+        complete,
         rights: Vec::new(),
         unlimited: false,
     };
@@ -285,18 +294,23 @@ impl Credential {
     }
 
     /// The secrets engines that the credential may reach, in the request's namespace and those below it, sorted by path.
-    /// Returns whether these are all.
-    pub(super) fn engines(&self, ctx: &mut Context<'_>) -> Result<(Vec<Engine>, bool), Refusal> {
-        let own = namespaces::by_id(ctx.txn, ctx.namespace)?;
-        let mut next = vec![own.ok_or(Refusal::Internal("unknown namespace"))?];
+    pub(super) fn engines(&self, ctx: &mut Context<'_>) -> Result<Bounded<Vec<Engine>>, Refusal> {
+        let mut next = namespaces::all_below(ctx.txn, ctx.namespace)?;
+        next.push(ctx.namespace);
         let (mut engines, mut examined) = (Vec::new(), 0);
-        while let Some(namespace) = next.pop() {
-            if examined == NAMESPACES_MAX {
-                return Ok((engines, false));
-            }
-            examined += 1;
+        while examined < MOUNTS_MAX
+            && let Some(id) = next.pop()
+        {
+            let Some(namespace) = Txn::unverified(ctx.txn, |txn| namespaces::by_id(txn, id))?
+            else {
+                continue;
+            };
             let below = namespace.below(ctx.namespace_path).unwrap_or_default();
-            for mount in mounts::some(ctx.txn, namespace.id, MOUNTS_MAX)? {
+            if !below.is_empty() && !self.reaches(below) {
+                continue;
+            }
+            for mount in Txn::unverified(ctx.txn, |txn| mounts::committed(txn, id))? {
+                examined += 1;
                 let path = format!("{below}{}", mount.path);
                 if !mount.is_auth() && !mount.is_builtin() && self.reaches(&path) {
                     engines.push(Engine {
@@ -306,14 +320,8 @@ impl Credential {
                     });
                 }
             }
-            for child in namespaces::children(ctx.txn, &namespace.path, ScanGuard::PointInTime)? {
-                if self.reaches(&format!("{below}{child}/")) {
-                    let path = format!("{}{child}", namespace.path);
-                    next.extend(namespaces::at(ctx.txn, &path)?);
-                }
-            }
         }
         engines.sort_by(|one, other| one.path.cmp(&other.path));
-        Ok((engines, true))
+        Ok(Bounded::new(engines, next.is_empty()))
     }
 }

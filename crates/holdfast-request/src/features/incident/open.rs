@@ -55,9 +55,9 @@ pub(super) fn load(ctx: &mut Context<'_>, id: &str) -> Result<Option<Arc<Inciden
 /// The id of the incident that was opened with a token's text.
 pub(super) fn of_token(ctx: &mut Context<'_>, key: &str) -> Result<Option<String>, Refusal> {
     let all = all(ctx);
-    let found =
-        ctx.txn
-            .read_below::<Incident>(&all, &mut Vec::new(), OPEN_MAX, ScanGuard::PointInTime)?;
+    let found = ctx
+        .txn
+        .read_all_below::<Incident>(&all, ScanGuard::PointInTime)?;
     let mut found = found.into_iter();
     let found = found.find(|(_, incident)| incident.token_key == key);
     Ok(found.map(|(id, _)| id))
@@ -100,8 +100,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         incident
     } else {
         let all = all(ctx);
-        if known.is_none() && ctx.txn.count_below(&all, OPEN_MAX, ScanGuard::SoftLimit)? == OPEN_MAX
-        {
+        if known.is_none() && ctx.txn.has_at_least(&all, OPEN_MAX, ScanGuard::SoftLimit)? {
             let text = format!("there are {OPEN_MAX} open incidents; close some first");
             return Err(Refusal::Invalid(text));
         }
@@ -152,7 +151,7 @@ fn statuses(
         let Ok(canon) = CanonPath::parse(path) else {
             continue;
         };
-        let Some((engine, _)) = find_engine(ctx, &canon)? else {
+        let Some((engine, _)) = ctx.unverified(|ctx| find_engine(ctx, &canon))? else {
             continue;
         };
         if !listed.insert(engine.path.clone()) {
@@ -181,7 +180,7 @@ pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
     let secrets: Vec<Json> = rotated.values().map(secret).collect();
     let mut leases = Vec::new();
     for id in &incident.leases {
-        leases.extend(lease(ctx, id)?);
+        leases.extend(ctx.unverified(|ctx| lease(ctx, id))?);
     }
     let mut by_hand = Vec::new();
     let leaked_ms = match incident.contained_ms {
@@ -189,7 +188,10 @@ pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
         contained_ms => contained_ms,
     };
     for path in &incident.by_hand {
-        by_hand.push(show_stored(path, replacement(ctx, path, leaked_ms)?));
+        by_hand.push(show_stored(
+            path,
+            ctx.unverified(|ctx| replacement(ctx, path, leaked_ms))?,
+        ));
     }
     // Removing a rotation or moving its mount leaves the leaked value valid.
     let lost = incident

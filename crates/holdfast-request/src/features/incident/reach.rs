@@ -2,7 +2,7 @@
 
 use super::credential::{Credential, Engine, Selected};
 use crate::features::capabilities;
-use holdfast_barrier::TxnError;
+use holdfast_barrier::{Bounded, TxnError};
 use holdfast_contract::{
     Call, Context, Object, Refusal, Replacement, Reply, RotationStatus, StoredSecret, mounts,
     namespaces,
@@ -12,6 +12,7 @@ use holdfast_types::rfc3339;
 use holdfast_types::{CanonPath, MountId, NamespaceId};
 use serde_json::{Value as Json, json};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 /// Maximum number of leases per incident. A longer list is truncated.
@@ -32,14 +33,15 @@ pub(super) fn reach(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
                 json!({ "id": id, "open": true, "tokens": tokens }),
             ))
         }
+        Selected::Searching(again) => Ok(*again),
         Selected::Path(path) => of_path(ctx, &path),
         Selected::Credential(credential) => of_credential(ctx, &credential),
     }
 }
 
 fn of_credential(ctx: &mut Context<'_>, credential: &Credential) -> Result<Reply, Refusal> {
-    let (engines, mut complete) = credential.engines(ctx)?;
-    complete &= credential.complete;
+    let mut complete = credential.complete;
+    let engines = credential.engines(ctx)?.reported(&mut complete);
     let mut secrets = Vec::new();
     for engine in &engines {
         for status in rotations(ctx, engine)? {
@@ -52,9 +54,8 @@ fn of_credential(ctx: &mut Context<'_>, credential: &Credential) -> Result<Reply
             }
         }
     }
-    complete &= secrets.len() <= SECRETS_MAX;
-    secrets.truncate(SECRETS_MAX);
-    let (leases, all_leases) = leases_of(ctx, credential)?;
+    let secrets = Bounded::first(secrets, SECRETS_MAX).reported(&mut complete);
+    let leases = leases_of(ctx, credential)?.reported(&mut complete);
     let calls = ctx.caller.is_some_and(|caller| {
         credential.tokens.contains_key(&caller.lease_owner)
             || credential.kind == "entity" && caller.entity_id == credential.id
@@ -84,7 +85,7 @@ fn of_credential(ctx: &mut Context<'_>, credential: &Credential) -> Result<Reply
         "tokens": tokens.collect::<Vec<_>>(),
         "leases": leases,
         "secrets": secrets,
-        "complete": complete && all_leases,
+        "complete": complete,
     })))
 }
 
@@ -99,7 +100,10 @@ pub(super) fn rotations(
     engine: &Engine,
 ) -> Result<Vec<RotationStatus>, Refusal> {
     let list = engine.mount.kind(ctx.kinds).and_then(|kind| kind.rotations);
-    list.map_or_else(|| Ok(Vec::new()), |list| list(&mut engine.context(ctx)))
+    list.map_or_else(
+        || Ok(Vec::new()),
+        |list| engine.context(ctx).unverified(list),
+    )
 }
 
 pub(super) fn show_rotation(mount: &str, status: &RotationStatus) -> Json {
@@ -116,20 +120,20 @@ pub(super) fn show_lease(below: &str, id: &str) -> Json {
     json!({ "namespace": below, "lease_id": id })
 }
 
-fn leases_of(ctx: &mut Context<'_>, credential: &Credential) -> Result<(Vec<Json>, bool), Refusal> {
-    let mut shown = Vec::new();
+fn leases_of(
+    ctx: &mut Context<'_>,
+    credential: &Credential,
+) -> Result<Bounded<Vec<Json>>, Refusal> {
+    let (mut shown, mut is_all) = (Vec::new(), true);
     let mut known: BTreeMap<(NamespaceId, MountId), Option<(String, String)>> = BTreeMap::new();
     for key in credential.tokens.keys() {
         let left = LEASES_MAX - shown.len();
-        for (namespace, id) in leases::some_of_token(ctx.txn, key, left + 1)? {
-            if shown.len() == LEASES_MAX {
-                return Ok((shown, false));
-            }
+        for (namespace, id) in leases::some_of_token(ctx.txn, key, left)?.reported(&mut is_all) {
             let place = (namespace, id.mount);
             let paths = match known.get(&place) {
                 Some(paths) => paths.clone(),
                 None => {
-                    let paths = mount_of_lease(ctx, namespace, id.mount)?;
+                    let paths = ctx.unverified(|ctx| mount_of_lease(ctx, namespace, id.mount))?;
                     known.insert(place, paths.clone());
                     paths
                 }
@@ -139,7 +143,7 @@ fn leases_of(ctx: &mut Context<'_>, credential: &Credential) -> Result<(Vec<Json
             }
         }
     }
-    Ok((shown, true))
+    Ok(Bounded::new(shown, is_all))
 }
 
 /// The path of the mount's namespace within the request's, and the mount's path within its namespace.
@@ -164,6 +168,10 @@ fn of_path(ctx: &mut Context<'_>, path: &str) -> Result<Reply, Refusal> {
     let Some((engine, rest)) = find_engine(ctx, &canon)? else {
         return Err(Refusal::field("path", "is not below a secrets engine"));
     };
+    let mut data = match capabilities::who(ctx, canon)? {
+        ControlFlow::Break(data) => data,
+        ControlFlow::Continue(again) => return Ok(again),
+    };
     let statuses = rotations(ctx, &engine)?.into_iter();
     let same = |status: &RotationStatus| status.read_path == rest;
     let secrets: Vec<Json> = statuses
@@ -175,14 +183,16 @@ fn of_path(ctx: &mut Context<'_>, path: &str) -> Result<Reply, Refusal> {
         })
         .collect();
     let (namespace, mount) = (engine.namespace.id, engine.mount.id);
-    let found = leases::first_below(ctx.txn, namespace, mount, &rest, LEASES_MAX + 1)?;
+    let mut all_leases = true;
+    let found = leases::first_below(ctx.txn, namespace, mount, &rest, LEASES_MAX)?
+        .reported(&mut all_leases);
     let below = engine.namespace.below(ctx.namespace_path);
     let below = below.unwrap_or_default();
     let lease = |id: &leases::LeaseId| {
         let id = format!("{}{}", engine.mount.path, id.path);
         show_lease(below, &id)
     };
-    let shown: Vec<Json> = found.iter().take(LEASES_MAX).map(lease).collect();
+    let shown: Vec<Json> = found.iter().map(lease).collect();
     let stored = engine.mount.kind(ctx.kinds).and_then(|kind| kind.stored);
     let is_stored = match stored {
         Some(stored) if secrets.is_empty() => {
@@ -191,8 +201,7 @@ fn of_path(ctx: &mut Context<'_>, path: &str) -> Result<Reply, Refusal> {
         _ => false,
     };
     let by_hand: Vec<&str> = is_stored.then_some(path).into_iter().collect();
-    let mut data = capabilities::who(ctx, canon)?;
-    let all = data.get("complete") == Some(&Json::Bool(true)) && found.len() <= LEASES_MAX;
+    let all = data.get("complete") == Some(&Json::Bool(true)) && all_leases;
     let more = json!({
         "id": path, "type": "path", "name": path, "leases": shown, "secrets": secrets,
         "by_hand": by_hand, "complete": all,
@@ -228,15 +237,18 @@ pub(super) fn find_engine(
 }
 
 pub(super) fn stored(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let Selected::Credential(credential) = Selected::find(ctx, &call.fields)? else {
-        return Err(Refusal::Invalid("the credential is not valid".to_owned()));
+    let credential = match Selected::find(ctx, &call.fields)? {
+        Selected::Credential(credential) => credential,
+        Selected::Searching(again) => return Ok(*again),
+        _ => return Err(Refusal::Invalid("the credential is not valid".to_owned())),
     };
     let since_s = call.fields.integer("since").unwrap_or_default();
     let since_ms = u64::try_from(since_s)
         .unwrap_or_default()
         .saturating_mul(1000);
     let after = call.fields.text("after").unwrap_or_default();
-    let (engines, complete) = credential.engines(ctx)?;
+    let mut complete = credential.complete;
+    let engines = credential.engines(ctx)?.reported(&mut complete);
     let mut page = Page::default();
     let mut data = Object::new();
     for engine in engines.iter().filter(|engine| engine.path.as_str() > after) {
@@ -245,7 +257,7 @@ pub(super) fn stored(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
             page.last = String::new();
             break;
         }
-        page.add(ctx, &credential, engine, since_ms)?;
+        ctx.unverified(|ctx| page.add(ctx, &credential, engine, since_ms))?;
     }
     data.insert("secrets".to_owned(), page.secrets.into());
     data.insert("unread".to_owned(), page.unread.into());

@@ -24,7 +24,7 @@ use crate::base::outbound;
 use crate::base::request::Request;
 use crate::base::transactions::DEADLINE;
 use holdfast_access::tokens::{exists, is_valid};
-use holdfast_barrier::{Freshness, ScanGuard, Tally, Txn};
+use holdfast_barrier::{Freshness, Tally, Txn};
 use holdfast_contract::{
     Client, Lease, LeaseHandlers, LeaseState, Lookups, MountEntry, Namespace, Refusal, Reply,
     SharedStep, mounts,
@@ -45,8 +45,6 @@ const RETRY_MS_MAX: u64 = 60 * 60 * 1000;
 /// irrevocable, and an operator must handle it. Leases of removed mounts are retried without limit,
 /// because the list of irrevocable leases does not show them.
 const ATTEMPTS_MAX: u32 = 20;
-/// Maximum number of leases that are counted per mount.
-pub(crate) const COUNTED_MAX: usize = 100_000;
 /// The error for a request whose token is still valid, but whose pending lease is not.
 const INTERRUPTED: &str =
     "the lease was revoked, or its role or mount changed, while the secret was created; try again";
@@ -258,13 +256,7 @@ async fn left_by_removed(
     let Some((mount, true)) = mounts::by_id(&mut txn, namespace, mount)? else {
         return Ok(None);
     };
-    let count = leases::count(
-        &mut txn,
-        namespace,
-        mount.id,
-        COUNTED_MAX,
-        ScanGuard::PointInTime,
-    )?;
+    let count = leases::count(&mut txn, namespace, mount.id)?;
     Ok(Some((mount.path.trim_end_matches('/').to_owned(), count)))
 }
 

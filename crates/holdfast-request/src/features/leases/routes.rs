@@ -268,7 +268,7 @@ fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             let Some(rest) = mount.path.strip_prefix(&above) else {
                 continue;
             };
-            if leases::count(ctx.txn, ctx.namespace, mount.id, 1, ScanGuard::PointInTime)? > 0 {
+            if leases::exist(ctx.txn, ctx.namespace, mount.id, ScanGuard::PointInTime)? {
                 let next = rest.split('/').next().unwrap_or_default();
                 keys.push(format!("{next}/"));
             }

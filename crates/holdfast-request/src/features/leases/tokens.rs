@@ -6,7 +6,6 @@ use holdfast_barrier::TxnError;
 use holdfast_contract::{Context, Refusal, Reply};
 use holdfast_types::limits::{LIST_KEYS_MAX, TXN_WRITES_MAX};
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 /// Number of pages of tokens that one transaction examines.
 const PAGES_AT_ONCE: usize = 20;
@@ -19,21 +18,6 @@ const _: () = assert!((REVOKED_AT_ONCE + PAGE) * 4 <= TXN_WRITES_MAX);
 struct Search {
     cursor: Vec<u8>,
     names: BTreeSet<String>,
-}
-
-impl Search {
-    fn resume(ctx: &Context<'_>) -> Self {
-        let progress = ctx.lookups.progress.as_deref();
-        let earlier = progress.and_then(|progress| progress.downcast_ref::<Self>());
-        earlier.cloned().unwrap_or_default()
-    }
-
-    fn go_on(self) -> Reply {
-        Reply {
-            progress: Some(Arc::new(self)),
-            ..Reply::again()
-        }
-    }
 }
 
 /// Whether a lease ID or prefix, without slashes around it, belongs to tokens.
@@ -52,7 +36,7 @@ pub(super) fn list(
     prefix: &str,
     others: Vec<String>,
 ) -> Result<Reply, Refusal> {
-    let mut search = Search::resume(ctx);
+    let mut search = ctx.progress::<Search>().unwrap_or_default();
     let mut leases = TokenLeases::of(ctx.txn, ctx.namespace)?;
     for _ in 0..PAGES_AT_ONCE {
         let wanted = |lease: &TokenLease| lease.id.starts_with(prefix);
@@ -71,15 +55,15 @@ pub(super) fn list(
             return Reply::keys(search.names.into_iter().collect());
         }
     }
-    Ok(search.go_on())
+    Ok(Reply::again_with(search))
 }
 
 /// Revokes the next tokens below a prefix, with their descendants. Also returns their number.
 pub(super) fn revoke_below(ctx: &mut Context<'_>, prefix: &str) -> Result<(Reply, usize), Refusal> {
-    let mut search = Search::resume(ctx);
+    let mut search = ctx.progress::<Search>().unwrap_or_default();
     // The first part may write nothing, and would then move past a token that older state lacks.
     if !ctx.txn.is_linearizable() {
-        return Ok((search.go_on(), 0));
+        return Ok((Reply::again_with(search), 0));
     }
     let mut leases = TokenLeases::of(ctx.txn, ctx.namespace)?;
     // The caller's token and its ancestors come last, because each part is authorized again.
@@ -102,5 +86,5 @@ pub(super) fn revoke_below(ctx: &mut Context<'_>, prefix: &str) -> Result<(Reply
             break;
         }
     }
-    Ok((search.go_on(), count))
+    Ok((Reply::again_with(search), count))
 }

@@ -8,9 +8,6 @@ use holdfast_contract::{
 };
 use serde_json::json;
 
-/// Maximum number of locked users listed per auth method.
-const LISTED_MAX: usize = 1_000;
-
 const MOUNT: Field = Field::new(
     "mount_accessor",
     FieldKind::Text,
@@ -55,16 +52,16 @@ fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         {
             continue;
         }
-        let mut users = Vec::new();
-        let stored = ctx.txn.list(
-            &Lockout::names(ctx.namespace, mount.id),
-            ScanGuard::PointInTime,
-        )?;
-        for user in stored.into_iter().take(LISTED_MAX) {
-            if Lockout::applies(ctx.txn, ctx.namespace, mount.id, &user.segment)? {
-                users.push(user.segment);
-            }
-        }
+        let names = Lockout::names(ctx.namespace, mount.id);
+        let stored = ctx
+            .txn
+            .read_all_below::<Lockout>(&names, ScanGuard::PointInTime)?;
+        let mut users: Vec<String> = stored
+            .into_iter()
+            .filter(|(_, lockout)| lockout.until_ms > ctx.now_ms())
+            .map(|(user, _)| user)
+            .collect();
+        users.sort_unstable();
         if !users.is_empty() {
             total += users.len();
             shown.push(json!({

@@ -165,7 +165,7 @@ fn deletes_own_data(ctx: &mut Context<'_>, item: &Item) -> Result<bool, Refusal>
     let Some(namespace) = namespaces::at(ctx.txn, &path)? else {
         return Ok(false);
     };
-    for mount in mounts::some(ctx.txn, namespace.id, usize::MAX)? {
+    for mount in mounts::committed(ctx.txn, namespace.id)? {
         let is_own = !mount.is_builtin() && !ctx.txn.contains(&migration::mount_name(mount.id))?;
         if is_own || !mount.is_auth() && ctx.txn.contains(&migration::own_data_name(mount.id))? {
             return Ok(true);

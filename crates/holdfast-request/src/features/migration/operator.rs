@@ -73,7 +73,7 @@ pub(super) fn spare_own_logins(
         return Ok(None);
     }
     let mut data = item.data.clone();
-    for mount in mounts::some(ctx.txn, ctx.namespace, usize::MAX)? {
+    for mount in mounts::committed(ctx.txn, ctx.namespace)? {
         if let Some(accessors) = item.data["accessors_by_type"][&mount.kind].as_array()
             && mount.is_auth()
             && !mount.is_builtin()

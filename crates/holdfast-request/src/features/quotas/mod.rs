@@ -502,11 +502,8 @@ fn read_quotas(barrier: &Barrier) -> Option<ByNamespace> {
     let global = load(&mut txn, NamespaceId::ROOT).ok()?;
     let mut found = ByNamespace::new();
     found.insert(String::new(), (NamespaceId::ROOT, global));
-    for id in txn
-        .first_below(&limited(), usize::MAX, ScanGuard::Repeated)
-        .ok()?
-    {
-        let id: NamespaceId = id.concat().parse().ok()?;
+    for id in txn.list(&limited(), ScanGuard::Repeated).ok()? {
+        let id: NamespaceId = id.segment.parse().ok()?;
         let mut txn = barrier.begin_local().ok()?;
         if let Some(namespace) = namespaces::by_id(&mut txn, id).ok()? {
             let quotas = load(&mut txn, id).ok()?;

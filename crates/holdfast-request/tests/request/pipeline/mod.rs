@@ -5,6 +5,7 @@ pub(crate) mod consistency;
 mod crowds;
 mod full_disks;
 mod idempotency;
+mod long_lists;
 mod read_leases;
 mod revision;
 mod scans;
