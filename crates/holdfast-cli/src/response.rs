@@ -1,8 +1,15 @@
-//! Reads and builds the untyped JSON of the API. A missing part counts as empty.
+//! Reads and builds the JSON of the API. A missing part counts as empty, except in [`typed`].
 
+use crate::failure::Failure;
 use crate::output::plain_text;
 use holdfast_client::{CallError, Response};
+use serde::de::DeserializeOwned;
 use serde_json::{Map, Value as Json};
+
+/// A response that a verdict rests on, as a type of `holdfast-wire`.
+pub(crate) fn typed<T: DeserializeOwned>(path: &str, body: &Json) -> Result<T, Failure> {
+    holdfast_readiness::parse(path, body).map_err(|why| Failure::local(why.to_string()))
+}
 
 /// The `data` object of a response.
 pub(crate) fn data_of(response: &Response) -> Json {

@@ -4,9 +4,11 @@
 //! server does not know, that does not apply, or that a release since 0.2.0 lacks. Times are in RFC 3339.
 
 mod cluster;
+mod incidents;
 mod nodes;
 
 pub use cluster::*;
+pub use incidents::*;
 pub use nodes::*;
 
 use serde::Serialize;

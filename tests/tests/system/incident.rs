@@ -93,3 +93,41 @@ async fn leaked_token_is_revoked_and_its_requests_reported() {
     assert!(verify(&text));
     assert!(!verify(&text.replacen("127.0.0.1", "127.0.0.2", 1)));
 }
+
+#[tokio::test]
+async fn incident_with_an_incomplete_plan_stays_open() {
+    let mut cluster = Cluster::ready(1).await;
+    let root = cluster.root(1);
+    root.post("secret/data/app", json!({ "data": { "k": 1 } }))
+        .await
+        .expect(200);
+    let (token, accessor) = leaked_token(&root).await;
+    let policy = "path \"*\" { policy = \"sudo\" } path \"secret/*\" { policy = \"deny\" }";
+    root.post("sys/policies/acl/responder", json!({ "policy": policy }))
+        .await
+        .expect(204);
+    let made = root
+        .post("auth/token/create", json!({ "policies": ["responder"] }))
+        .await;
+    cluster.keys.root_token = made.body["auth"]["client_token"]
+        .as_str()
+        .unwrap()
+        .to_owned();
+    // The last run has only the stored plan.
+    for (flag, code) in [("--dry-run", 0), ("--yes", 4), ("--yes", 4)] {
+        let done = incident(
+            &cluster,
+            &["revoke", "--accessor", &accessor, "--json", flag],
+        );
+        assert_eq!(done.status.code(), Some(code), "{done:?}");
+        let shown: Json = serde_json::from_slice(&done.stdout).unwrap();
+        assert_eq!(shown["complete"], false, "{shown}");
+    }
+    root.with_token(&token)
+        .get("secret/data/app")
+        .await
+        .expect(403);
+    root.get(&format!("sys/incident/open/{accessor}"))
+        .await
+        .expect(200);
+}

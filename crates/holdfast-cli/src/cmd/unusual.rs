@@ -64,7 +64,12 @@ async fn list(session: &Session) -> Result<(), Failure> {
     let findings = response.data().and_then(|data| data["findings"].as_array());
     let findings = findings.map_or(&[][..], Vec::as_slice);
     if findings.is_empty() {
-        return session.out.line("No unusual access.");
+        let is_partial = crate::response::data_of(&response)["complete"] == false;
+        return session.out.line(if is_partial {
+            "No unusual access is listed, but there may be some."
+        } else {
+            "No unusual access."
+        });
     }
     let shown: Vec<String> = findings.iter().map(show).collect();
     session.out.line(&shown.join("\n\n"))

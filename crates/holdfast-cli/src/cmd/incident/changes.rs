@@ -1,12 +1,11 @@
 //! Revokes leases and changes secrets, several at a time: one system that does not answer delays no other.
 
-use super::plan::items;
 use crate::failure::Failure;
-use crate::output::plain_text;
-use crate::response::data_of;
+use crate::response::typed;
 use crate::session::Session;
 use futures::StreamExt as _;
 use holdfast_client::Request;
+use holdfast_wire::{LeakedLease, OpenIncident, RotatedSecret};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 
@@ -29,17 +28,16 @@ pub(super) struct Changes<'a> {
 
 impl Changes<'_> {
     /// What is left to do.
-    pub(super) async fn left(&self) -> Result<Json, Failure> {
-        let response = self.session.call(Request::get(&self.route)).await?;
-        Ok(data_of(&response))
+    pub(super) async fn left(&self) -> Result<OpenIncident, Failure> {
+        typed(&self.route, &self.session.get(&self.route).await?)
     }
 
     pub(super) async fn revoke_leases(&mut self) -> Result<(), Failure> {
-        let leases = items(&self.left().await?, "leases");
+        let leases = self.left().await?.leases;
         let this = &*self;
-        let revoke = |lease: Json| async move {
-            let id = plain_text(&lease["lease_id"]);
-            let namespace = plain_text(&lease["namespace"]);
+        let revoke = |lease: LeakedLease| async move {
+            let id = lease.lease_id;
+            let namespace = lease.namespace;
             let route = format!("{namespace}sys/leases/revoke");
             let done = this.send(&route, json!({ "lease_id": id })).await;
             (format!("{namespace}{id}"), done)
@@ -71,37 +69,39 @@ impl Changes<'_> {
 
     pub(super) async fn change_secrets(&mut self) -> Result<(), Failure> {
         for _ in 0..ROUNDS_MAX {
-            let secrets = items(&self.left().await?, "secrets");
-            let (changed, left): (Vec<Json>, Vec<Json>) = secrets
+            let secrets = self.left().await?.secrets;
+            let (changed, left): (Vec<RotatedSecret>, Vec<RotatedSecret>) = secrets
                 .into_iter()
-                .partition(|secret| secret["changed"] == true);
+                .partition(|secret| secret.changed == Some(true));
             self.secrets = changed.len();
-            let is_failed = |secret: &Json| self.failed.contains_key(&plain_text(&secret["path"]));
-            let left: Vec<Json> = left.into_iter().filter(|left| !is_failed(left)).collect();
+            let is_failed = |secret: &RotatedSecret| self.failed.contains_key(&secret.path);
+            let left: Vec<RotatedSecret> =
+                left.into_iter().filter(|left| !is_failed(left)).collect();
             if left.is_empty() {
                 return Ok(());
             }
             let failed = self.change_once(left).await?;
             self.failed.extend(failed);
         }
-        for secret in items(&self.left().await?, "secrets") {
-            if secret["changed"] != true {
+        for secret in self.left().await?.secrets {
+            if secret.changed != Some(true) {
                 let text = "the old value is still valid".to_owned();
-                self.failed
-                    .entry(plain_text(&secret["path"]))
-                    .or_insert(text);
+                self.failed.entry(secret.path).or_insert(text);
             }
         }
         Ok(())
     }
 
     /// Changes each secret once. Returns those that failed.
-    async fn change_once(&self, secrets: Vec<Json>) -> Result<BTreeMap<String, String>, Failure> {
+    async fn change_once(
+        &self,
+        secrets: Vec<RotatedSecret>,
+    ) -> Result<BTreeMap<String, String>, Failure> {
         let total = secrets.len();
-        let change = |secret: Json| async move {
-            let route = plain_text(&secret["rotate_path"]);
+        let change = |secret: RotatedSecret| async move {
+            let route = secret.rotate_path;
             let done = self.send(&route, json!({})).await;
-            (plain_text(&secret["path"]), done)
+            (secret.path, done)
         };
         let mut results =
             futures::stream::iter(secrets.into_iter().map(change)).buffer_unordered(AT_ONCE);

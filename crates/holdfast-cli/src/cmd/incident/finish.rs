@@ -1,12 +1,13 @@
 //! Does what is left after a credential was revoked, and prints the result.
 
 use super::changes::Changes;
-use super::plan::{Plan, items, print_some};
+use super::plan::{Plan, print_some};
+use crate::cli::EXIT_INCOMPLETE;
 use crate::failure::Failure;
-use crate::output::plain_text;
 use crate::session::Session;
 use holdfast_client::Request;
-use serde_json::{Value as Json, json};
+use holdfast_wire::OpenIncident;
+use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
@@ -36,13 +37,15 @@ impl Contained {
         let seconds = self.start.elapsed().as_secs_f64();
         let left = changes.left().await?;
         let by_hand = self.by_hand(&left);
+        // A server up to 0.3.0 does not store that the plan is incomplete.
+        let complete = left.complete && self.plan.as_ref().is_none_or(|plan| plan.complete);
         // A plan for a path can be made again at any time.
-        if self.is_path() || changes.failed.is_empty() && by_hand.is_empty() {
+        if self.is_path() || complete && changes.failed.is_empty() && by_hand.is_empty() {
             session.call(Request::delete(&self.route)).await?;
         }
         if session.out.is_json() {
             session.out.json(&json!({
-                "id": left["id"],
+                "id": left.id,
                 "seconds": seconds,
                 "tokens": self.tokens,
                 "leases": changes.leases,
@@ -50,7 +53,7 @@ impl Contained {
                 "failed": changes.failed,
                 "by_hand": by_hand,
                 "notes": self.plan.as_ref().map(|plan| &plan.notes),
-                "complete": left["complete"],
+                "complete": complete,
             }))?;
         } else {
             session.out.line(&format!(
@@ -58,34 +61,43 @@ impl Contained {
                 self.tokens, changes.leases, changes.secrets
             ))?;
             self.print_by_hand(session, &left, by_hand)?;
-            if self.plan.is_none() && left["complete"] == false {
-                let text = "Note: the plan was too long to be stored completely.";
-                session.out.line(text)?;
-            }
         }
-        failures(&changes.failed)
+        failures(&changes.failed)?;
+        let text = match (complete, self.is_path()) {
+            (true, _) => return Ok(()),
+            (false, true) => {
+                "there are more leases than one run revokes; run the command again".to_owned()
+            }
+            (false, false) => format!(
+                "the credential is revoked, but it may have reached more than this incident tracks, so the incident stays open. Find what it has read with `holdfast incident report`, rotate that, and run `holdfast incident close {}`",
+                left.id
+            ),
+        };
+        Err(Failure::new(EXIT_INCOMPLETE, text))
     }
 
     fn is_path(&self) -> bool {
         let plan = self.plan.as_ref();
-        plan.is_some_and(|plan| plan.reach["type"] == "path")
+        plan.is_some_and(|plan| plan.credential().is_none())
     }
 
     /// The secrets that clients have not changed yet. The cluster stores only a part of a long list.
-    fn by_hand(&self, left: &Json) -> Vec<String> {
-        let stored = items(left, "by_hand");
-        let path = |secret: &Json| plain_text(&secret["path"]);
-        let changed = stored.iter().filter(|secret| secret["changed"] == true);
-        let mut seen: BTreeSet<String> = changed.map(path).collect();
-        let planned = self.plan.iter().flat_map(|plan| &plan.by_hand);
-        let all = planned.chain(&stored).map(path);
-        all.filter(|path| seen.insert(path.clone())).collect()
+    fn by_hand(&self, left: &OpenIncident) -> Vec<String> {
+        let changed = left.by_hand.iter().filter(|one| one.changed == Some(true));
+        let mut seen: BTreeSet<&String> = changed.map(|one| &one.path).collect();
+        let planned = self
+            .plan
+            .iter()
+            .flat_map(|plan| &plan.by_hand)
+            .map(|one| &one.path);
+        let all = planned.chain(left.by_hand.iter().map(|one| &one.path));
+        all.filter(|path| seen.insert(path)).cloned().collect()
     }
 
     fn print_by_hand(
         &self,
         session: &Session,
-        left: &Json,
+        left: &OpenIncident,
         by_hand: Vec<String>,
     ) -> Result<(), Failure> {
         if by_hand.is_empty() {
@@ -106,18 +118,20 @@ impl Contained {
         let text = format!(
             "\nRotate manually: {}. Run the command again to see which are left. If you know that they are safe, run `holdfast incident close {}`.",
             by_hand.len(),
-            plain_text(&left["id"])
+            left.id
         );
         session.out.line(&text)?;
-        let states: BTreeMap<String, String> = items(left, "by_hand")
+        let states: BTreeMap<&str, &str> = left
+            .by_hand
             .iter()
-            .map(|secret| (plain_text(&secret["path"]), plain_text(&secret["state"])))
+            .map(|one| (&*one.path, &*one.state))
             .collect();
         let row = |path: String| {
-            let state = match states.get(&path).map(String::as_str) {
+            let state = match states.get(&*path).copied() {
                 Some("pending") => "not all values are replaced",
                 Some("missing") => "moved or deleted; its values may still be valid",
-                _ => "no history to compare",
+                Some(_) => "cannot be compared with the leaked values",
+                None => "not tracked",
             };
             vec![path, state.to_owned()]
         };

@@ -1,84 +1,97 @@
 //! What a leaked credential could reach, as the cluster knows it.
 
-use super::OPEN;
 use crate::failure::Failure;
-use crate::output::plain_text;
-use crate::response::data_of;
+use crate::output::one_line;
+use crate::response::{data_of, elements, typed};
 use crate::session::Session;
 use holdfast_client::Request;
-use serde_json::{Map, Value as Json, json};
+use holdfast_wire::{
+    INCIDENT_MANUAL_SECRETS_MAX, IncidentReach, Leak, LeakedCredential, LeakedLease,
+    ReadableSecret, StoredSecretsPage,
+};
+use serde_json::{Value as Json, json};
 
+pub(super) const REACH: &str = "sys/incident/reach";
+const STORED: &str = "sys/incident/stored";
 /// Maximum number of rows in a table.
 pub(super) const ROWS_MAX: usize = 100;
 
 /// The answers of the cluster.
 pub(super) struct Plan {
-    pub(super) reach: Json,
+    pub(super) reach: IncidentReach,
+    /// The same response with its displayed fields.
+    shown: Json,
     /// The secrets that only clients can change.
-    pub(super) by_hand: Vec<Json>,
+    pub(super) by_hand: Vec<ReadableSecret>,
+    /// Whether it has all that must be revoked or rotated.
+    pub(super) complete: bool,
     /// What the plan does not cover.
     pub(super) notes: Vec<String>,
 }
 
 pub(super) async fn ask(session: &Session, route: &str, fields: Json) -> Result<Json, Failure> {
-    let request = Request::post(&format!("sys/incident/{route}"), fields);
-    let response = session.call(request).await?;
-    Ok(data_of(&response))
-}
-
-pub(super) fn items(of: &Json, name: &str) -> Vec<Json> {
-    of[name].as_array().cloned().unwrap_or_default()
-}
-
-pub(super) fn texts(of: &Json, name: &str, field: &str) -> Vec<String> {
-    let items = items(of, name);
-    items.iter().map(|item| plain_text(&item[field])).collect()
+    Ok(data_of(&session.call(Request::post(route, fields)).await?))
 }
 
 impl Plan {
     pub(super) async fn find(
         session: &Session,
-        reach: Json,
+        shown: Json,
         fields: &Json,
         since_ms: Option<u64>,
     ) -> Result<Self, Failure> {
+        let reach: IncidentReach = typed(REACH, &shown)?;
         let mut plan = Self {
+            complete: reach.complete,
             reach,
+            shown,
             by_hand: Vec::new(),
             notes: Vec::new(),
         };
-        if plan.reach["unlimited"] == true {
-            let text = "It may change policies, identities or token roles, so it could have reached everything: check the audit log.";
-            plan.notes.push(text.to_owned());
-        }
-        if plan.reach["type"] != "path" {
+        if let Some(credential) = plan.credential() {
+            if credential.unlimited {
+                let text = "It may change policies, identities or token roles, so it could have reached everything: check the audit log.";
+                plan.notes.push(text.to_owned());
+            }
             let text = "What it has created for others stays valid: orphan tokens, secret IDs, wrapped responses, certificates. `holdfast incident report` lists its requests.";
             plan.notes.push(text.to_owned());
         }
-        if plan.reach["complete"] == false {
+        if !plan.reach.complete {
             let text =
                 "There are more tokens, leases, secrets or namespaces than this list can contain.";
             plan.notes.push(text.to_owned());
         }
-        let partly = items(&plan.reach, "secrets").into_iter();
-        let partly: Vec<String> = partly
-            .filter(|secret| secret["partly"] == true)
-            .map(|secret| plain_text(&secret["path"]))
+        let partly: Vec<&str> = (plan.reach.secrets.iter())
+            .filter(|secret| secret.partly != Some(false))
+            .map(|secret| secret.path.as_str())
             .collect();
         if !partly.is_empty() {
             let text = "Only the value with a rotation is changed, so change the other values of:";
             plan.notes.push(format!("{text} {}", partly.join(", ")));
         }
-        if plan.reach["type"] == "path" {
-            let path = |path| json!({ "path": path });
-            plan.by_hand = items(&plan.reach, "by_hand")
-                .into_iter()
-                .map(path)
-                .collect();
+        if let Leak::Path {
+            by_hand,
+            leases_complete,
+        } = &plan.reach.leak
+        {
+            plan.complete |= *leases_complete == Some(true);
+            let secret = |path| ReadableSecret {
+                path,
+                last_read: None,
+            };
+            plan.by_hand = by_hand.iter().cloned().map(secret).collect();
         } else {
             plan.find_stored(session, fields, since_ms).await?;
         }
         Ok(plan)
+    }
+
+    /// `None` for a leaked secret.
+    pub(super) const fn credential(&self) -> Option<&LeakedCredential> {
+        match &self.reach.leak {
+            Leak::Token(credential) | Leak::Entity(credential) => Some(credential),
+            Leak::Path { .. } => None,
+        }
     }
 
     async fn find_stored(
@@ -93,15 +106,18 @@ impl Plan {
         }
         let (mut unread, mut hidden) = (0, 0);
         loop {
-            let page = ask(session, "stored", fields.clone()).await?;
-            self.by_hand.extend(items(&page, "secrets"));
-            unread += page["unread"].as_u64().unwrap_or_default();
-            hidden += page["hidden"].as_u64().unwrap_or_default();
-            for mount in items(&page, "not_listed") {
-                let text = format!("Has too many secrets for a list: {}", plain_text(&mount));
-                self.notes.push(text);
+            let page: StoredSecretsPage =
+                typed(STORED, &ask(session, STORED, fields.clone()).await?)?;
+            // Up to 0.3.0, `complete` does not cover the other two.
+            self.complete &= page.complete && page.hidden == 0 && page.not_listed.is_empty();
+            self.by_hand.extend(page.secrets);
+            unread += page.unread;
+            hidden += page.hidden;
+            for mount in page.not_listed {
+                self.notes
+                    .push(format!("Has too many secrets for a list: {mount}"));
             }
-            match page["next"].as_str() {
+            match page.next {
                 Some(next) => fields["after"] = next.into(),
                 None => break,
             }
@@ -120,75 +136,74 @@ impl Plan {
     }
 
     /// Stores the plan, so that anyone can continue.
-    pub(super) async fn store(&self, session: &Session, fields: &Json) -> Result<(), Failure> {
-        let leases = items(&self.reach, "leases");
-        let lease = |lease: &Json| {
-            let (namespace, id) = (&lease["namespace"], &lease["lease_id"]);
-            format!("{}{}", plain_text(namespace), plain_text(id))
-        };
-        let path = |item: &Json| plain_text(&item["path"]);
+    pub(super) async fn store(
+        &self,
+        session: &Session,
+        route: &str,
+        fields: &Json,
+    ) -> Result<(), Failure> {
+        let lease = |lease: &LeakedLease| format!("{}{}", lease.namespace, lease.lease_id);
         let mut body = json!({
-            "secrets": texts(&self.reach, "secrets", "path"),
-            "leases": leases.iter().map(lease).collect::<Vec<_>>(),
-            "by_hand": self.by_hand.iter().map(path).collect::<Vec<_>>(),
+            "secrets": self.reach.secrets.iter().map(|one| &*one.path).collect::<Json>(),
+            "leases": self.reach.leases.iter().map(lease).collect::<Json>(),
+            "by_hand": self.by_hand.iter().take(INCIDENT_MANUAL_SECRETS_MAX).map(|one| &*one.path).collect::<Json>(),
         });
+        if !self.complete || self.by_hand.len() > INCIDENT_MANUAL_SECRETS_MAX {
+            body["complete"] = false.into();
+        }
         if let Some(token) = fields.get("token") {
             body["token"] = token.clone();
         }
-        session.call(Request::post(&self.route(), body)).await?;
-        Ok(())
-    }
-
-    /// The route of the incident.
-    pub(super) fn route(&self) -> String {
-        format!("{OPEN}/{}", plain_text(&self.reach["id"]))
+        session.call(Request::post(route, body)).await.map(drop)
     }
 
     pub(super) fn json(&self) -> Json {
-        let mut shown = Map::new();
-        if let Json::Object(reach) = &self.reach {
-            shown.extend(reach.clone());
-        }
-        shown.insert("by_hand".to_owned(), self.by_hand.clone().into());
-        shown.insert("notes".to_owned(), self.notes.clone().into());
-        Json::Object(shown)
+        let mut shown = self.shown.clone();
+        shown["complete"] = (self.complete && self.reach.complete).into();
+        (shown["by_hand"], shown["notes"]) = (json!(self.by_hand), json!(self.notes));
+        shown
     }
 
     pub(super) fn print(&self, session: &Session) -> Result<(), Failure> {
         let (out, reach) = (session.out, &self.reach);
-        let count = |name: &str| reach[name].as_array().map_or(0, Vec::len);
-        let name = plain_text(&reach["name"]).escape_debug().to_string();
-        if reach["type"] == "path" {
-            out.line(&format!("Leaked secret: {name}"))?;
-            out.line(&format!(
-                "Readers are not revoked (`holdfast access` lists them): tokens {}, identities {}",
-                count("tokens"),
-                count("identities")
-            ))?;
-        } else {
-            let kind = plain_text(&reach["type"]);
-            out.line(&format!("Leaked {kind}: {name}"))?;
-            let logins = reach["logins"].as_array();
-            if let Some(logins) = logins.filter(|_| kind == "entity") {
-                let mut names: Vec<String> = logins.iter().map(plain_text).collect();
-                if names.is_empty() {
-                    names.push("none".to_owned());
-                }
-                out.line(&format!("Login names: {}", names.join(", ").escape_debug()))?;
+        let [tokens, identities] =
+            ["tokens", "identities"].map(|name| elements(&self.shown[name]).len());
+        let name = reach.name.escape_debug();
+        out.line(&match &reach.leak {
+            Leak::Path { .. } => format!(
+                "Leaked secret: {name}\nReaders are not revoked (`holdfast access` lists them): tokens {tokens}, identities {identities}"
+            ),
+            Leak::Token(_) => format!("Leaked token: {name}\nTokens to revoke: {tokens}"),
+            Leak::Entity(entity) => {
+                let logins = entity.logins.join(", ");
+                let logins = if logins.is_empty() { "none" } else { &logins }.escape_debug();
+                format!("Leaked entity: {name}\nLogin names: {logins}\nTokens to revoke: {tokens}")
             }
-            out.line(&format!("Tokens to revoke: {}", count("tokens")))?;
-        }
-        out.line(&format!("Leases to revoke: {}", count("leases")))?;
-        let secrets = items(reach, "secrets");
-        out.line(&format!("Secrets to rotate: {}", secrets.len()))?;
-        let row = |secret: &Json| vec![plain_text(&secret["path"]), plain_text(&secret["state"])];
-        print_some(session, &["Path", "State"], secrets.iter().map(row))?;
-        let hand = self.by_hand.len();
-        out.line(&format!("Secrets to rotate manually: {hand}"))?;
-        let row = |secret: &Json| vec![plain_text(&secret["path"])];
-        print_some(session, &["Path"], self.by_hand.iter().map(row))?;
+        })?;
+        out.line(&format!("Leases to revoke: {}", reach.leases.len()))?;
+        out.line(&format!("Secrets to rotate: {}", reach.secrets.len()))?;
+        let rows = reach
+            .secrets
+            .iter()
+            .map(|one| vec![one.path.clone(), one.state.clone()]);
+        print_some(session, &["Path", "State"], rows)?;
+        out.line(&format!(
+            "Secrets to rotate manually: {}",
+            self.by_hand.len()
+        ))?;
+        print_some(
+            session,
+            &["Path"],
+            self.by_hand.iter().map(|one| vec![one.path.clone()]),
+        )?;
         for note in &self.notes {
-            out.line(&format!("Note: {note}"))?;
+            out.line(&one_line(&format!("Note: {note}")))?;
+        }
+        if !self.complete {
+            out.line("This plan is incomplete.")?;
+        }
+        if self.by_hand.len() > INCIDENT_MANUAL_SECRETS_MAX {
+            out.line("An incident tracks only a part of so many secrets. Save the list first, with --dry-run --json.")?;
         }
         Ok(())
     }

@@ -71,7 +71,7 @@ impl Report {
             text(&subject, &timeline.sources(), &notes, &events)
         };
         let digest = report_digest(report.as_bytes());
-        let signature = ask(session, "sign", json!({ "digest": digest })).await?;
+        let signature = ask(session, "sys/incident/sign", json!({ "digest": digest })).await?;
         let last = json!({ "signature": signature });
         session.out.document(&format!("{report}{last}"))?;
         if timeline.problems.is_empty() {

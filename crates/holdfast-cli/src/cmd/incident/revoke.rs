@@ -1,14 +1,15 @@
 //! `holdfast incident revoke`.
 
 use super::finish::Contained;
-use super::plan::{Plan, ask, items};
+use super::plan::{Plan, REACH, ask};
 use super::{Leaked, OPEN, parse_time};
 use crate::cmd::kv;
 use crate::failure::Failure;
-use crate::output::plain_text;
+use crate::response::typed;
 use crate::session::Session;
 use clap::Args;
 use holdfast_client::Request;
+use holdfast_wire::{LeakedTokens, OpenIncident};
 use serde_json::{Value as Json, json};
 use std::io::{BufRead as _, IsTerminal as _};
 use std::time::Instant;
@@ -21,7 +22,7 @@ const TOKEN_ROUNDS_MAX: usize = 1_000;
 /// Revokes the token with its children, or disables the entity and revokes its tokens. Then revokes
 /// its leases, rotates the secrets that Holdfast manages, and lists the others. Run the command
 /// again to resume after an interruption or a failure. To re-enable an entity, run `holdfast write
-/// identity/entity/id/ID disabled=false`.
+/// identity/entity/id/ID disabled=false`. Exits with 4 if the plan was incomplete.
 #[derive(Args)]
 pub(crate) struct Revoke {
     #[command(flatten)]
@@ -46,26 +47,27 @@ impl Revoke {
             Some(path) => json!({ "path": kv::api_path(session, path).await }),
             None => self.leaked.fields(session).await?,
         };
-        let reach = ask(session, "reach", fields.clone()).await?;
-        if reach["open"] == true {
+        let shown = ask(session, REACH, fields.clone()).await?;
+        let reach: LeakedTokens = typed(REACH, &shown)?;
+        if reach.open == Some(true) {
             if self.since.is_some() {
                 crate::output::print_stderr("warning: --since has no effect on an open incident");
             }
             return self.resume(session, &reach, &fields).await;
         }
-        let is_nothing = |part: &str| items(&reach, part).is_empty();
-        if self.path.is_some() && ["secrets", "leases", "by_hand"].into_iter().all(is_nothing) {
+        let plan = Plan::find(session, shown, &fields, self.since).await?;
+        let found = plan.reach.secrets.len() + plan.reach.leases.len() + plan.by_hand.len();
+        if self.path.is_some() && found == 0 {
             let text = "there is no secret and no lease at this path";
             return Err(Failure::local(text));
         }
-        let plan = Plan::find(session, reach, &fields, self.since).await?;
         if self.dry_run {
             if session.out.is_json() {
                 return session.out.json(&plan.json());
             }
             return plan.print(session);
         }
-        if plan.reach["calls"] == true {
+        if plan.credential().is_some_and(|leaked| leaked.calls) {
             let text = "your own token belongs to the leaked credential; log in with another one";
             return Err(Failure::local(text));
         }
@@ -74,15 +76,16 @@ impl Revoke {
         }
         self.confirm()?;
         let start = Instant::now();
-        plan.store(session, &fields).await?;
-        let tokens = contain(session, &plan.reach, &fields).await?;
+        let route = format!("{OPEN}/{}", reach.id);
+        plan.store(session, &route, &fields).await?;
+        let tokens = contain(session, &reach, &fields).await?;
         let tokens = if self.path.is_some() {
             0
         } else {
-            tokens.max(items(&plan.reach, "tokens").len())
+            tokens.max(reach.tokens.len())
         };
         let contained = Contained {
-            route: plan.route(),
+            route,
             start,
             tokens,
             plan: Some(plan),
@@ -91,8 +94,13 @@ impl Revoke {
     }
 
     /// Continues with a plan that was stored before.
-    async fn resume(self, session: &Session, reach: &Json, fields: &Json) -> Result<(), Failure> {
-        let route = format!("{OPEN}/{}", plain_text(&reach["id"]));
+    async fn resume(
+        self,
+        session: &Session,
+        reach: &LeakedTokens,
+        fields: &Json,
+    ) -> Result<(), Failure> {
+        let route = format!("{OPEN}/{}", reach.id);
         if self.dry_run {
             let response = session.call(Request::get(&route)).await?;
             return session.out.body(response.body.as_ref());
@@ -101,10 +109,9 @@ impl Revoke {
         session.out.done(text)?;
         self.confirm()?;
         let start = Instant::now();
-        let opened = session.call(Request::get(&route)).await?;
-        let contained = opened.data().map(|data| data["contained"] == true);
+        let opened: OpenIncident = typed(&route, &session.get(&route).await?)?;
         let mut tokens = 0;
-        if contained != Some(true) || !items(reach, "tokens").is_empty() {
+        if !opened.contained || !reach.tokens.is_empty() {
             tokens = contain(session, reach, fields).await?;
         }
         let contained = Contained {
@@ -138,8 +145,8 @@ impl Revoke {
 
 /// Makes the credential invalid, so that it can obtain nothing new. Returns the number of revoked tokens without their
 /// children.
-async fn contain(session: &Session, reach: &Json, fields: &Json) -> Result<usize, Failure> {
-    let id = plain_text(&reach["id"]);
+async fn contain(session: &Session, reach: &LeakedTokens, fields: &Json) -> Result<usize, Failure> {
+    let id = &reach.id;
     let mut count = 0;
     if fields.get("path").is_none() {
         if fields.get("entity").is_some() {
@@ -152,10 +159,14 @@ async fn contain(session: &Session, reach: &Json, fields: &Json) -> Result<usize
         }
         count = revoke_tokens(session, reach).await?;
         if fields.get("entity").is_some() {
-            for _ in 0..TOKEN_ROUNDS_MAX {
-                let left = ask(session, "reach", fields.clone()).await?;
-                if items(&left, "tokens").is_empty() {
+            for round in 0.. {
+                let left: LeakedTokens = typed(REACH, &ask(session, REACH, fields.clone()).await?)?;
+                if left.tokens.is_empty() {
                     break;
+                } else if round == TOKEN_ROUNDS_MAX {
+                    return Err(Failure::local(
+                        "the entity has more tokens; run the command again",
+                    ));
                 }
                 count += revoke_tokens(session, &left).await?;
             }
@@ -168,14 +179,14 @@ async fn contain(session: &Session, reach: &Json, fields: &Json) -> Result<usize
     Ok(count)
 }
 
-async fn revoke_tokens(session: &Session, reach: &Json) -> Result<usize, Failure> {
+async fn revoke_tokens(session: &Session, reach: &LeakedTokens) -> Result<usize, Failure> {
     let mut count = 0;
-    for token in items(reach, "tokens") {
+    for token in &reach.tokens {
         // Children end with their parents.
-        if token["child"] == true {
+        if token.child == Some(true) {
             continue;
         }
-        let body = json!({ "accessor": token["accessor"] });
+        let body = json!({ "accessor": token.accessor });
         let request = Request::post("auth/token/revoke-accessor", body);
         match session.client.call(request).await.map_err(Failure::from) {
             // It ended in the meantime.

@@ -64,7 +64,7 @@ impl Timeline {
 
     /// Reads files of any nodes. Those of one node must be in order, oldest first.
     pub(super) fn read(&mut self, files: &[PathBuf], known: &[Checkpoint]) -> Result<(), Failure> {
-        for _ in 0..PASSES_MAX {
+        for pass in 1..=PASSES_MAX {
             let before = self.hashes.len();
             self.events.clear();
             self.chains.clear();
@@ -75,6 +75,8 @@ impl Timeline {
             }
             if self.hashes.len() == before {
                 break;
+            } else if pass == PASSES_MAX {
+                self.problems.push(format!("pass {pass} over the files still found new child tokens, so requests may be missing"));
             }
         }
         for chain in &self.chains {

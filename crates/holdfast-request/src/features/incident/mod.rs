@@ -36,7 +36,7 @@ pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "incident/open/{id*}",
         "Shows the remediation status of a leaked credential, stores the plan, or closes the incident.",
-        &[ID, TOKEN, SECRETS, LEASES, BY_HAND, CONTAINED],
+        &[ID, TOKEN, SECRETS, LEASES, BY_HAND, COMPLETE, CONTAINED],
         &[
             Method::read(open::read),
             Method::write(open::write),
@@ -106,6 +106,12 @@ const BY_HAND: Field = Field::new(
     "by_hand",
     FieldKind::StatementList,
     "The secrets to rotate manually.",
+)
+.public();
+const COMPLETE: Field = Field::new(
+    "complete",
+    FieldKind::Boolean,
+    "False if the lists lack something that the credential could reach.",
 )
 .public();
 const CONTAINED: Field = Field::new(

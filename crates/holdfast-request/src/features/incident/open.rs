@@ -7,15 +7,14 @@ use holdfast_lease::{LeaseId, leases};
 use holdfast_types::limits::{PATH_BYTES_MAX, RECORD_PLAINTEXT_BYTES_MAX};
 use holdfast_types::rfc3339;
 use holdfast_types::{CanonPath, Class};
+use holdfast_wire::{INCIDENT_MANUAL_SECRETS_MAX, LeakedLease, ManualRotation, OpenIncident};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value as Json, json};
+use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Maximum number of open incidents per namespace.
 const OPEN_MAX: usize = 1_000;
-/// Maximum number of secrets to rotate manually per incident. A longer list is truncated.
-const BY_HAND_MAX: usize = 2_000;
 /// Maximum total size in bytes of the paths and lease IDs of an incident. Further ones are left
 /// out, and the incident is marked as truncated.
 const PATHS_BYTES_MAX: usize = RECORD_PLAINTEXT_BYTES_MAX / 2;
@@ -35,7 +34,7 @@ pub(super) struct Incident {
     secrets: Vec<String>,
     leases: Vec<String>,
     by_hand: Vec<String>,
-    /// There was more than fits.
+    /// The plan was incomplete, or more than fits.
     truncated: bool,
 }
 
@@ -110,6 +109,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
                 holdfast_access::tokens::key(ctx.txn, token)
             }),
             opened_ms: ctx.stamp_ms(),
+            truncated: fields.boolean("complete") == Some(false),
             ..Incident::default()
         };
         let mut left = PATHS_BYTES_MAX;
@@ -126,7 +126,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         };
         let secrets = take("secrets", SECRETS_MAX);
         let leases = take("leases", LEASES_MAX);
-        let by_hand = take("by_hand", BY_HAND_MAX);
+        let by_hand = take("by_hand", INCIDENT_MANUAL_SECRETS_MAX);
         Incident {
             secrets,
             leases,
@@ -173,11 +173,11 @@ pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
     let secret = |(mount, status): &(String, RotationStatus)| {
         let mut shown = show_rotation(mount, status);
         let changed = incident.contained_ms > 0 && status.valid_since_ms > incident.known_ms;
-        shown["changed"] = changed.into();
+        shown.changed = Some(changed);
         shown
     };
     let rotated = statuses(ctx, &incident.secrets)?;
-    let secrets: Vec<Json> = rotated.values().map(secret).collect();
+    let secrets = rotated.values().map(secret).collect();
     let mut leases = Vec::new();
     for id in &incident.leases {
         leases.extend(ctx.unverified(|ctx| lease(ctx, id))?);
@@ -199,19 +199,20 @@ pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
         .iter()
         .filter(|path| !rotated.contains_key(*path));
     by_hand.extend(lost.map(|path| show_stored(path, Replacement::Missing)));
-    Ok(Reply::json(json!({
-        "id": id,
-        "opened": rfc3339(incident.opened_ms),
-        "contained": incident.contained_ms > 0,
-        "secrets": secrets,
-        "leases": leases,
-        "by_hand": by_hand,
-        "complete": !incident.truncated,
-    })))
+    let open = OpenIncident {
+        id: id.to_owned(),
+        opened: rfc3339(incident.opened_ms),
+        contained: incident.contained_ms > 0,
+        secrets,
+        leases,
+        by_hand,
+        complete: !incident.truncated,
+    };
+    Ok(Reply::json(json!(open)))
 }
 
 /// A lease that still exists.
-fn lease(ctx: &mut Context<'_>, id: &str) -> Result<Option<Json>, Refusal> {
+fn lease(ctx: &mut Context<'_>, id: &str) -> Result<Option<LeakedLease>, Refusal> {
     let own = namespaces::by_id(ctx.txn, ctx.namespace)?;
     let own = own.ok_or(Refusal::Internal("unknown namespace"))?;
     let Ok(path) = CanonPath::parse(id) else {
@@ -228,19 +229,23 @@ fn lease(ctx: &mut Context<'_>, id: &str) -> Result<Option<Json>, Refusal> {
     let lease = leases::load(ctx.txn, namespace.id, &id)?;
     Ok(lease.map(|lease| {
         let mut shown = show_lease(below, &format!("{}{}", mount.path, id.path));
-        shown["error"] = lease.error.as_str().into();
+        shown.error = Some(lease.error.clone());
         shown
     }))
 }
 
-fn show_stored(path: &str, replacement: Replacement) -> Json {
+fn show_stored(path: &str, replacement: Replacement) -> ManualRotation {
     let (changed, state) = match replacement {
         Replacement::Complete => (Some(true), "replaced"),
         Replacement::Pending => (Some(false), "pending"),
         Replacement::Unknown => (None, "unknown"),
         Replacement::Missing => (None, "missing"),
     };
-    json!({ "path": path, "changed": changed, "state": state })
+    ManualRotation {
+        path: path.to_owned(),
+        changed,
+        state: state.to_owned(),
+    }
 }
 
 fn replacement(ctx: &mut Context<'_>, path: &str, leaked_ms: u64) -> Result<Replacement, Refusal> {

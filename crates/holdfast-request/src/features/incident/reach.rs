@@ -4,12 +4,15 @@ use super::credential::{Credential, Engine, Selected};
 use crate::features::capabilities;
 use holdfast_barrier::{Bounded, TxnError};
 use holdfast_contract::{
-    Call, Context, Object, Refusal, Replacement, Reply, RotationStatus, StoredSecret, mounts,
-    namespaces,
+    Call, Context, Refusal, Replacement, Reply, RotationStatus, StoredSecret, mounts, namespaces,
 };
 use holdfast_lease::leases;
 use holdfast_types::rfc3339;
 use holdfast_types::{CanonPath, MountId, NamespaceId};
+use holdfast_wire::{
+    IncidentReach, Leak, LeakedCredential, LeakedLease, LeakedToken, LeakedTokens, ReadableSecret,
+    RotatedSecret, StoredSecretsPage, response,
+};
 use serde_json::{Value as Json, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -27,11 +30,13 @@ pub(super) fn reach(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         Selected::Open { id, tokens } => {
             let tokens = tokens
                 .into_iter()
-                .map(|accessor| json!({ "accessor": accessor }));
-            let tokens: Vec<Json> = tokens.collect();
-            Ok(Reply::json(
-                json!({ "id": id, "open": true, "tokens": tokens }),
-            ))
+                .map(|accessor| LeakedToken {
+                    accessor,
+                    child: None,
+                })
+                .collect();
+            let open = Some(true);
+            Ok(Reply::json(json!(LeakedTokens { id, open, tokens })))
         }
         Selected::Searching(again) => Ok(*again),
         Selected::Path(path) => of_path(ctx, &path),
@@ -47,10 +52,7 @@ fn of_credential(ctx: &mut Context<'_>, credential: &Credential) -> Result<Reply
         for status in rotations(ctx, engine)? {
             let path = format!("{}{}", engine.path, status.read_path);
             if credential.may_read(&path) {
-                let mut shown = show_rotation(&engine.path, &status);
-                // Only one value of such a secret is changed.
-                shown["partly"] = kind_stores(ctx, engine).into();
-                secrets.push(shown);
+                secrets.push(planned(ctx, engine, &status));
             }
         }
     }
@@ -66,32 +68,42 @@ fn of_credential(ctx: &mut Context<'_>, credential: &Credential) -> Result<Reply
         parent.is_some_and(|parent| credential.tokens.contains_key(parent))
     };
     let tokens = credential.tokens.values().map(|record| {
-        json!({
-            "accessor": record.accessor,
+        let token = LeakedToken {
+            accessor: record.accessor.clone(),
+            child: Some(is_child(&record.parent)),
+        };
+        let displayed = json!({
             "display_name": record.display_name,
             "policies": record.policies,
             "creation_time": rfc3339(record.created_ms),
-            "child": is_child(&record.parent),
-        })
+        });
+        response(&token, displayed)
     });
-    Ok(Reply::json(json!({
-        "id": credential.id,
-        "type": credential.kind,
-        "name": credential.name,
-        "logins": credential.logins,
-        "disabled": credential.disabled,
-        "calls": calls,
-        "unlimited": credential.unlimited,
-        "tokens": tokens.collect::<Vec<_>>(),
-        "leases": leases,
-        "secrets": secrets,
-        "complete": complete,
-    })))
+    let leaked = LeakedCredential {
+        logins: credential.logins.clone(),
+        calls,
+        unlimited: credential.unlimited,
+    };
+    let reach = IncidentReach {
+        name: credential.name.clone(),
+        leak: match credential.kind {
+            "entity" => Leak::Entity(leaked),
+            _ => Leak::Token(leaked),
+        },
+        leases,
+        secrets,
+        complete,
+    };
+    let more = json!({ "id": credential.id, "disabled": credential.disabled, "tokens": tokens.collect::<Json>() });
+    Ok(Reply::json(response(&reach, more)))
 }
 
-fn kind_stores(ctx: &Context<'_>, engine: &Engine) -> bool {
+fn planned(ctx: &Context<'_>, engine: &Engine, status: &RotationStatus) -> RotatedSecret {
     let kind = engine.mount.kind(ctx.kinds);
-    kind.is_some_and(|kind| kind.stored.is_some())
+    RotatedSecret {
+        partly: Some(kind.is_some_and(|kind| kind.stored.is_some())),
+        ..show_rotation(&engine.path, status)
+    }
 }
 
 /// The state of the secrets of an engine that are changed regularly.
@@ -106,24 +118,30 @@ pub(super) fn rotations(
     )
 }
 
-pub(super) fn show_rotation(mount: &str, status: &RotationStatus) -> Json {
-    json!({
-        "path": format!("{mount}{}", status.read_path),
-        "rotate_path": format!("{mount}{}", status.rotate_path),
-        "state": status.state,
-        "error": status.error,
-    })
+pub(super) fn show_rotation(mount: &str, status: &RotationStatus) -> RotatedSecret {
+    RotatedSecret {
+        path: format!("{mount}{}", status.read_path),
+        rotate_path: format!("{mount}{}", status.rotate_path),
+        state: status.state.to_owned(),
+        error: status.error.clone(),
+        partly: None,
+        changed: None,
+    }
 }
 
 /// A lease with the path of its namespace within the request's: revoking it needs both.
-pub(super) fn show_lease(below: &str, id: &str) -> Json {
-    json!({ "namespace": below, "lease_id": id })
+pub(super) fn show_lease(below: &str, id: &str) -> LeakedLease {
+    LeakedLease {
+        namespace: below.to_owned(),
+        lease_id: id.to_owned(),
+        error: None,
+    }
 }
 
 fn leases_of(
     ctx: &mut Context<'_>,
     credential: &Credential,
-) -> Result<Bounded<Vec<Json>>, Refusal> {
+) -> Result<Bounded<Vec<LeakedLease>>, Refusal> {
     let (mut shown, mut is_all) = (Vec::new(), true);
     let mut known: BTreeMap<(NamespaceId, MountId), Option<(String, String)>> = BTreeMap::new();
     for key in credential.tokens.keys() {
@@ -174,13 +192,9 @@ fn of_path(ctx: &mut Context<'_>, path: &str) -> Result<Reply, Refusal> {
     };
     let statuses = rotations(ctx, &engine)?.into_iter();
     let same = |status: &RotationStatus| status.read_path == rest;
-    let secrets: Vec<Json> = statuses
+    let secrets: Vec<_> = statuses
         .filter(same)
-        .map(|status| {
-            let mut shown = show_rotation(&engine.path, &status);
-            shown["partly"] = kind_stores(ctx, &engine).into();
-            shown
-        })
+        .map(|status| planned(ctx, &engine, &status))
         .collect();
     let (namespace, mount) = (engine.namespace.id, engine.mount.id);
     let mut all_leases = true;
@@ -192,7 +206,6 @@ fn of_path(ctx: &mut Context<'_>, path: &str) -> Result<Reply, Refusal> {
         let id = format!("{}{}", engine.mount.path, id.path);
         show_lease(below, &id)
     };
-    let shown: Vec<Json> = found.iter().map(lease).collect();
     let stored = engine.mount.kind(ctx.kinds).and_then(|kind| kind.stored);
     let is_stored = match stored {
         Some(stored) if secrets.is_empty() => {
@@ -200,16 +213,18 @@ fn of_path(ctx: &mut Context<'_>, path: &str) -> Result<Reply, Refusal> {
         }
         _ => false,
     };
-    let by_hand: Vec<&str> = is_stored.then_some(path).into_iter().collect();
-    let all = data.get("complete") == Some(&Json::Bool(true)) && all_leases;
-    let more = json!({
-        "id": path, "type": "path", "name": path, "leases": shown, "secrets": secrets,
-        "by_hand": by_hand, "complete": all,
-    });
-    if let Json::Object(more) = more {
-        data.extend(more);
-    }
-    Ok(Reply::data(data))
+    let reach = IncidentReach {
+        name: path.to_owned(),
+        leak: Leak::Path {
+            by_hand: is_stored.then(|| path.to_owned()).into_iter().collect(),
+            leases_complete: Some(all_leases),
+        },
+        leases: found.iter().map(lease).collect(),
+        secrets,
+        complete: data["complete"] == true && all_leases,
+    };
+    data.insert("id".to_owned(), path.into());
+    Ok(Reply::json(response(&reach, data.into())))
 }
 
 /// The secrets engine of a path, and the path within it.
@@ -249,74 +264,61 @@ pub(super) fn stored(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     let after = call.fields.text("after").unwrap_or_default();
     let mut complete = credential.complete;
     let engines = credential.engines(ctx)?.reported(&mut complete);
-    let mut page = Page::default();
-    let mut data = Object::new();
-    for engine in engines.iter().filter(|engine| engine.path.as_str() > after) {
+    let mut page = StoredSecretsPage {
+        secrets: Vec::new(),
+        unread: 0,
+        hidden: 0,
+        not_listed: Vec::new(),
+        complete,
+        next: None,
+    };
+    let mut left = engines
+        .iter()
+        .filter(|engine| engine.path.as_str() > after)
+        .peekable();
+    while let Some(engine) = left.next() {
+        ctx.unverified(|ctx| add_stored(ctx, &mut page, &credential, engine, since_ms))?;
         if page.secrets.len() >= STORED_PAGE {
-            data.insert("next".to_owned(), page.last.into());
-            page.last = String::new();
+            page.next = left.peek().map(|_| engine.path.clone());
             break;
         }
-        ctx.unverified(|ctx| page.add(ctx, &credential, engine, since_ms))?;
     }
-    data.insert("secrets".to_owned(), page.secrets.into());
-    data.insert("unread".to_owned(), page.unread.into());
-    data.insert("hidden".to_owned(), page.hidden.into());
-    data.insert("not_listed".to_owned(), page.not_listed.into());
-    data.insert("complete".to_owned(), complete.into());
-    Ok(Reply::data(data))
+    page.complete &= page.not_listed.is_empty() && page.hidden == 0;
+    Ok(Reply::json(json!(page)))
 }
 
-/// A page of stored secrets.
-#[derive(Default)]
-struct Page {
-    secrets: Vec<Json>,
-    /// Number of secrets without a recorded read since the given time.
-    unread: usize,
-    /// Number of secrets whose names the caller's policies deny.
-    hidden: usize,
-    /// Mounts with too many secrets.
-    not_listed: Vec<String>,
-    /// The last mount.
-    last: String,
-}
-
-impl Page {
-    fn add(
-        &mut self,
-        ctx: &mut Context<'_>,
-        credential: &Credential,
-        engine: &Engine,
-        since_ms: u64,
-    ) -> Result<(), Refusal> {
-        self.last.clone_from(&engine.path);
-        let Some(stored) = engine.mount.kind(ctx.kinds).and_then(|kind| kind.stored) else {
+fn add_stored(
+    ctx: &mut Context<'_>,
+    page: &mut StoredSecretsPage,
+    credential: &Credential,
+    engine: &Engine,
+    since_ms: u64,
+) -> Result<(), Refusal> {
+    let Some(stored) = engine.mount.kind(ctx.kinds).and_then(|kind| kind.stored) else {
+        return Ok(());
+    };
+    let found = match (stored.list)(&mut engine.context(ctx)) {
+        Err(Refusal::Txn(TxnError::TooLarge(_))) => {
+            page.not_listed.push(engine.path.clone());
             return Ok(());
-        };
-        let found = match (stored.list)(&mut engine.context(ctx)) {
-            Err(Refusal::Txn(TxnError::TooLarge(_))) => {
-                self.not_listed.push(engine.path.clone());
-                return Ok(());
-            }
-            found => found?,
-        };
-        let rotated = rotations(ctx, engine)?.into_iter();
-        let rotated: BTreeSet<String> = rotated.map(|status| status.read_path).collect();
-        for StoredSecret { read_path, read_ms } in found {
-            let path = format!("{}{read_path}", engine.path);
-            if rotated.contains(&read_path) || !credential.may_read(&path) {
-                continue;
-            }
-            if (ctx.denies)(&path) {
-                self.hidden += 1;
-            } else if read_ms.is_some_and(|read_ms| read_ms < since_ms) {
-                self.unread += 1;
-            } else {
-                let read = read_ms.filter(|read_ms| *read_ms > 0).map(rfc3339);
-                self.secrets
-                    .push(json!({ "path": path, "last_read": read }));
-            }
         }
-        Ok(())
+        found => found?,
+    };
+    let rotated = rotations(ctx, engine)?.into_iter();
+    let rotated: BTreeSet<String> = rotated.map(|status| status.read_path).collect();
+    for StoredSecret { read_path, read_ms } in found {
+        let path = format!("{}{read_path}", engine.path);
+        if rotated.contains(&read_path) || !credential.may_read(&path) {
+            continue;
+        }
+        if (ctx.denies)(&path) {
+            page.hidden += 1;
+        } else if read_ms.is_some_and(|read_ms| read_ms < since_ms) {
+            page.unread += 1;
+        } else {
+            let last_read = read_ms.filter(|read_ms| *read_ms > 0).map(rfc3339);
+            page.secrets.push(ReadableSecret { path, last_read });
+        }
     }
+    Ok(())
 }
