@@ -348,7 +348,12 @@ fn schedules(facts: &Facts, checked: &mut Checked) -> Fact<()> {
             Some(_) if status.last_snapshot_predates_rekey == Some(true) => format!(
                 "The last snapshot of schedule {name} needs the key shares from before a rekey"
             ),
-            Some(_) => continue,
+            Some(_) => {
+                if status.last_snapshot_predates_rekey.is_none() {
+                    checked.skip(format!("the server does not report which key shares open the snapshot of schedule {name}"));
+                }
+                continue;
+            }
         };
         let fix = match error.starts_with("paused") {
             true => format!("holdfast operator snapshot schedule resume {name}"),

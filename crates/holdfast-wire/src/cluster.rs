@@ -1,6 +1,7 @@
 //! Responses about the replicated state.
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
 use std::collections::BTreeMap;
 
 /// An entry of `sys/audit`.
@@ -82,6 +83,21 @@ pub struct ScheduleStatus {
     pub last_snapshot_predates_rekey: Option<bool>,
 }
 
+/// `sys/ceremonies`.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct CeremonyOverview {
+    pub initialized: bool,
+    /// A sealed node knows only of an unseal and a recovery.
+    pub sealed: bool,
+    pub has_leader: bool,
+    /// Each has a `ceremony`. Its fingerprint covers fields that a tool may not know, so it has no type.
+    pub pending: Vec<Json>,
+    /// The IDs of the last completed ceremonies.
+    pub completed: Vec<Json>,
+    /// Members that do not answer or are quarantined, and so may be sealed.
+    pub unavailable_nodes: Option<Vec<u64>>,
+}
+
 /// `sys/ceremonies/holders`.
 #[derive(Debug, Deserialize)]
 pub struct HolderRoster {
@@ -105,17 +121,23 @@ pub struct HolderCustody {
 }
 
 /// `sys/gameday/results`.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct Rehearsals {
     /// Newest first.
     pub results: Vec<RehearsalResult>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+/// It is also stored, so its fields are part of the data format.
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RehearsalResult {
+    pub plan: String,
     pub rehearsed: String,
     pub verdict: String,
+    pub rto_ms: Option<u64>,
+    pub rpo_ms: Option<u64>,
+    pub report_sha256: String,
     pub time: String,
+    pub operator: String,
 }
 
 /// `sys/migration`.
@@ -123,6 +145,13 @@ pub struct RehearsalResult {
 pub struct MigrationStatus {
     /// `none`, `running` or `finishing`.
     pub state: String,
+    /// The outcome of the last run. Present together with the next one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_run: Option<String>,
+    /// The paths whose clients are refused.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub suspended: Option<Vec<String>>,
+    /// `None` from a server that predates the setting, and so differs from Vault.
     pub create_update: Option<CreateUpdateStatus>,
 }
 

@@ -5,12 +5,13 @@ use super::join::require_names;
 use super::key_file::KeyFile;
 use crate::failure::Failure;
 use crate::output::plain_text;
-use crate::response::elements;
+use crate::response::{elements, typed};
 use crate::session::Session;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use getrandom::{SysRng, rand_core::UnwrapErr};
 use holdfast_client::Request;
 use holdfast_crypto::{HolderContext, Share};
+use holdfast_wire::CeremonyOverview;
 use serde_json::{Value as Json, json};
 use std::path::Path;
 use zeroize::Zeroizing;
@@ -54,6 +55,7 @@ impl<'a> HolderChannel<'a> {
         let body = self.session.call(request).await?.body.unwrap_or_default();
         let reply = self.decrypt(&HolderContext::reply(&cluster, &challenge), &body["reply"])?;
         let reply: Json = serde_json::from_slice(&reply).map_err(invalid)?;
+        typed::<CeremonyOverview>("sys/ceremonies/holder", &reply["status"])?;
         self.file.remember(&cluster);
         (self.cluster, self.status) = (cluster, reply["status"].clone());
         Ok(reply["result"].clone())

@@ -5,9 +5,10 @@ use super::holders::Holders;
 use super::join::{STATE, offer_recovery};
 use crate::failure::Failure;
 use crate::output::{plain_text, print_stderr};
-use crate::response::{elements, list};
+use crate::response::{elements, list, typed};
 use crate::session::Session;
 use holdfast_client::Request;
+use holdfast_wire::CeremonyOverview;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -80,20 +81,21 @@ pub(super) async fn follow(
             offer_recovery(&mut state, &plan, None);
         }
         let is_same = |one: &Json| one["kind"] == ceremony["kind"] && one["id"] == ceremony["id"];
-        let mut pending = elements(&state["pending"]).iter();
+        let state: CeremonyOverview = typed(STATE, &state)?;
+        let mut pending = state.pending.iter();
         let Some(pending) = pending.find(|one| is_same(&one["ceremony"])) else {
             // A node can lag, and a recovery has no plan while it elects the leader.
-            let is_led = state["has_leader"] == true;
+            let is_led = state.has_leader;
             match outcome(&state, ceremony) {
                 Err(_) if lags < LAG_RETRIES => lags += 1,
-                text => return session.out.done(text?),
+                text => return session.out.done(&text?),
             }
             tokio::time::sleep(if is_led { LAG_INTERVAL } else { 3 * INTERVAL }).await;
             continue;
         };
         lags = 0;
         let now = shares(pending);
-        if ceremony["kind"] == "unseal" && state["sealed"] == false && now.is_empty() {
+        if ceremony["kind"] == "unseal" && !state.sealed && now.is_empty() {
             sealed_rounds += 1;
             if sealed_rounds == SEALED_ROUNDS {
                 let nodes = list(&pending["sealed_nodes"]);
@@ -124,18 +126,33 @@ pub(super) async fn follow(
     }
 }
 
-fn outcome(state: &Json, ceremony: &Json) -> Result<&'static str, Failure> {
-    match ceremony["kind"].as_str() {
-        Some("unseal") => Ok("All nodes are unsealed."),
-        Some("recover") if state["has_leader"] == true => Ok("The cluster has a leader again."),
-        _ if !elements(&state["completed"]).contains(&ceremony["id"]) => Err(Failure::local(
-            "the ceremony did not complete: it was canceled or restarted, or has expired",
-        )),
-        _ if ceremony["verify"] == true => {
-            Ok("The new shares wait for verification by their holders.")
+fn outcome(state: &CeremonyOverview, ceremony: &Json) -> Result<String, Failure> {
+    let text = match (
+        ceremony["kind"].as_str(),
+        state.unavailable_nodes.as_deref(),
+    ) {
+        (Some("unseal"), Some([])) => "All nodes are unsealed.",
+        (Some("unseal"), None) => "No node reports that it is sealed.",
+        (Some("unseal"), Some(nodes)) => {
+            return Ok(format!(
+                "The available nodes are unsealed. Not available: {}; see `holdfast operator members`.",
+                list(&json!(nodes))
+            ));
         }
-        _ => Ok(
-            "Complete. Save the signed transcript with `holdfast ceremony transcript`, and check it with `holdfast ceremony verify`.",
-        ),
-    }
+        (Some("recover"), _) if state.has_leader => "The cluster has a leader again.",
+        (kind, _) if state.sealed && kind != Some("recover") => {
+            let text = "the node was sealed, so the outcome of the ceremony is unknown; run `holdfast ceremony` again";
+            return Err(Failure::local(text));
+        }
+        _ if !state.completed.contains(&ceremony["id"]) => {
+            let text =
+                "the ceremony did not complete: it was canceled or restarted, or has expired";
+            return Err(Failure::local(text));
+        }
+        _ if ceremony["verify"] == true => "The new shares wait for verification by their holders.",
+        _ => {
+            "Complete. Save the signed transcript with `holdfast ceremony transcript`, and check it with `holdfast ceremony verify`."
+        }
+    };
+    Ok(text.to_owned())
 }

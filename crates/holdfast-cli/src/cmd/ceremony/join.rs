@@ -11,9 +11,10 @@ use crate::cmd::operator::{generate_root, recover, rekey, unseal};
 use crate::failure::Failure;
 use crate::input;
 use crate::output::{one_line, plain_text};
-use crate::response::elements;
+use crate::response::{elements, typed};
 use crate::session::Session;
 use clap::Args;
+use holdfast_wire::CeremonyOverview;
 use serde_json::{Value as Json, json};
 
 /// What waits for key holders. Anyone may ask for it.
@@ -66,7 +67,8 @@ impl JoinFlags {
             return intent.run(channel).await;
         }
         let mut state = session.get(STATE).await?;
-        let recovery = match state["has_leader"] == true {
+        let facts: CeremonyOverview = typed(STATE, &state)?;
+        let recovery = match facts.has_leader {
             true => None,
             false => recover::find_plan(session, false).await.ok(),
         };
@@ -75,7 +77,7 @@ impl JoinFlags {
         if session.out.is_json() {
             return session.out.json(&state);
         }
-        if state["initialized"] != json!(true) {
+        if !facts.initialized {
             let text = "The cluster is not initialized: run `holdfast operator init`.";
             return session.out.line(text);
         }
@@ -88,7 +90,7 @@ impl JoinFlags {
         introduce(session, pending, plan)?;
         let mut names = holders(session, pending, &sets, None).await;
         // An unsealed node of an earlier release does not know who has given a share.
-        if ceremony["kind"] == "unseal" && state["sealed"] == false && state["named"].is_null() {
+        if ceremony["kind"] == "unseal" && !facts.sealed && state["named"].is_null() {
             session.out.line(
                 "Only sealed nodes know the unseal progress. Pass one of them in --addr to see it.",
             )?;

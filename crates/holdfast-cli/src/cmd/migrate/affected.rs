@@ -1,6 +1,5 @@
 //! Finds the records that a deliberate difference from Vault affects. `vault-differences.toml` has the conditions.
 
-use super::facts::MigrationStatus;
 use super::send::Id;
 use crate::failure::Failure;
 use crate::output::plain_text;
@@ -10,6 +9,7 @@ use holdfast_connectors::database::has_unknown_placeholder;
 use holdfast_contract::pattern::matches;
 use holdfast_migrate::{Item, Remark};
 use holdfast_types::CanonPath;
+use holdfast_wire::MigrationStatus;
 use serde::Deserialize;
 use serde_json::Value as Json;
 use std::collections::BTreeMap;

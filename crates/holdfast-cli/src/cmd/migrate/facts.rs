@@ -1,29 +1,15 @@
 //! The responses of `sys/migration` that verdicts rest on. A missing member is an error, not an empty result.
 
 use crate::failure::Failure;
-use holdfast_access::create_update::CreateUpdateStatus;
+use crate::response::typed;
+use holdfast_wire::MigrationStatus;
 use serde::Deserialize;
 use serde_json::Value as Json;
 
-#[derive(Deserialize)]
-pub(super) struct MigrationStatus {
-    pub(super) state: String,
-    pub(super) last_run: Option<String>,
-    suspended: Option<Vec<String>>,
-    /// `None` from a server that predates the setting, and so differs from Vault.
-    pub(super) create_update: Option<CreateUpdateStatus>,
-}
-
-impl MigrationStatus {
-    pub(super) fn parse(data: &Json) -> Result<Self, Failure> {
-        (Self::deserialize(data).ok())
-            .filter(|status| status.last_run.is_some() == status.suspended.is_some())
-            .ok_or_else(|| Failure::local("the response of sys/migration has an unknown form"))
-    }
-
-    pub(super) fn suspended(&self) -> &[String] {
-        self.suspended.as_deref().unwrap_or_default()
-    }
+pub(super) fn parse_status(data: &Json) -> Result<MigrationStatus, Failure> {
+    Some(typed::<MigrationStatus>("sys/migration", data)?)
+        .filter(|status| status.last_run.is_some() == status.suspended.is_some())
+        .ok_or_else(|| Failure::local("the response of sys/migration has an unknown form"))
 }
 
 #[derive(Deserialize)]

@@ -23,7 +23,7 @@ use crate::output::{Output, one_line, plain_text, print_stderr};
 use crate::response::data_of;
 use crate::session::Session;
 use clap::{Args, Subcommand};
-use facts::MigrationStatus;
+use facts::parse_status;
 use holdfast_client::Request;
 use holdfast_migrate::{Options, config};
 use plan::Plan;
@@ -141,7 +141,7 @@ impl Migrate {
         let hint = "This concerns the target, Holdfast. The token needs `sudo` on sys/migration and sys/migration/*.";
         let checked = session.call(Request::get(STATUS)).await;
         let status = data_of(&checked.map_err(|failure| failure.with_hint(hint))?);
-        let status = MigrationStatus::parse(&status)?;
+        let status = parse_status(&status)?;
         let (snapshot, index) = open::snapshot(&file, self.seal.as_deref()).await?;
         let options = Options {
             root_tokens: self.root_tokens,

@@ -1,7 +1,7 @@
 //! The first pass: finds the items that differ from the server's ledger, and those that the source has deleted.
 
 use super::affected::Differences;
-use super::facts::{MigrationStatus, ledger_page};
+use super::facts::ledger_page;
 use super::failed;
 use super::fallback::{EVERYBODY, STAND_IN};
 use super::policy_names::PolicyNames;
@@ -14,6 +14,7 @@ use crate::session::Session;
 use holdfast_client::Request;
 use holdfast_contract::normal_name;
 use holdfast_migrate::{Error, Item, Options, Remark, Sink, Snapshot};
+use holdfast_wire::MigrationStatus;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 

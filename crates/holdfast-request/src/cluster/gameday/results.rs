@@ -4,6 +4,7 @@ use holdfast_access::acl_of_caller;
 use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{Call, Context, Field, FieldKind, Method, Refusal, Reply, Route};
 use holdfast_types::{Class, NamespaceId, rfc3339};
+use holdfast_wire::{RehearsalResult, Rehearsals};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -55,22 +56,10 @@ pub(crate) static ROUTES: &[Route] = &[Route::new(
     &[Method::read(list), Method::write(record)],
 )];
 
-#[derive(Clone, Serialize, Deserialize)]
-struct GameDayResult {
-    plan: String,
-    rehearsed: String,
-    verdict: String,
-    rto_ms: Option<u64>,
-    rpo_ms: Option<u64>,
-    report_sha256: String,
-    time: String,
-    operator: String,
-}
-
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct GameDayResults {
     /// Newest first.
-    results: Vec<GameDayResult>,
+    results: Vec<RehearsalResult>,
 }
 
 impl Stored for GameDayResults {
@@ -88,7 +77,8 @@ fn load(ctx: &mut Context<'_>) -> Result<GameDayResults, Refusal> {
 }
 
 fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    Ok(Reply::json(json!(load(ctx)?)))
+    let results = load(ctx)?.results;
+    Ok(Reply::json(json!(Rehearsals { results })))
 }
 
 fn record(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -111,7 +101,7 @@ fn record(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         (1..=PLAN_CHARS_MAX).contains(&plan.chars().count()) && !plan.contains(char::is_control)
     };
     let is_hash = |hash: &str| hash.len() == 64 && hash.bytes().all(|b| b.is_ascii_hexdigit());
-    let result = GameDayResult {
+    let result = RehearsalResult {
         plan: text(
             "plan",
             &format!("1 to {PLAN_CHARS_MAX} printable characters"),

@@ -198,7 +198,7 @@ fn finished_name(source: &str) -> Name {
 
 fn status(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
-    let (state, mut shown) = match migration::load(ctx.txn)? {
+    let (state, shown) = match migration::load(ctx.txn)? {
         None => ("none", json!({})),
         Some(known) => (
             if known.is_finishing {
@@ -209,12 +209,13 @@ fn status(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
             json!({ "source": known.source, "index": known.index, "start_time": rfc3339(known.started_ms) }),
         ),
     };
-    if let Some(run) = suspension::last_run(ctx.txn)? {
-        shown["last_run"] = run.outcome.into();
-        shown["suspended"] = run.suspended.into();
-    }
+    let (last_run, suspended) = suspension::last_run(ctx.txn)?
+        .map(|run| (run.outcome, run.suspended))
+        .unzip();
     let facts = MigrationStatus {
         state: state.to_owned(),
+        last_run,
+        suspended,
         create_update: Some(create_update::status(ctx.txn, ctx.kinds)?),
     };
     Ok(Reply::json(response(&facts, shown)))

@@ -6,7 +6,9 @@ use crate::seal::holders::relay::CeremonyHost;
 use crate::seal::recovery::recovery_plan;
 use holdfast_barrier::{Barrier, Ceremony, CeremonyKind, Txn, UNSEAL, Verification};
 use holdfast_contract::Refusal;
+use holdfast_readiness::health::SILENT_MS;
 use holdfast_types::rfc3339;
+use holdfast_wire::{CeremonyOverview, response};
 use serde_json::{Value as Json, json};
 
 /// Maximum number of completed ceremonies that `sys/ceremonies` lists, newest first.
@@ -68,17 +70,30 @@ pub(crate) async fn pending(host: &dyn CeremonyHost) -> Result<Json, Refusal> {
     }
     let (cluster, name) = status.cluster.unzip();
     let cluster = cluster.map(|cluster| cluster.to_string());
-    Ok(json!({
-        "initialized": status.initialized,
-        "sealed": status.sealed,
+    let facts = CeremonyOverview {
+        initialized: status.initialized,
+        sealed: status.sealed,
+        has_leader,
+        pending,
+        completed: ended,
+        unavailable_nodes: Some(unavailable_nodes(&base.barrier)),
+    };
+    let displayed = json!({
         "cluster_id": cluster,
         "cluster_name": name,
-        "has_leader": has_leader,
-        "pending": pending,
-        "completed": ended,
         "named": config.is_some_and(|config| config.seals().any(|seal| !seal.holders.is_empty())),
         "recovery": plans.max_by_key(|plan| (plan["approvals"].as_u64(), plan["node_id"].as_u64())),
-    }))
+    });
+    Ok(response(&facts, displayed))
+}
+
+fn unavailable_nodes(barrier: &Barrier) -> Vec<u64> {
+    let replica = barrier.replica().status();
+    let others = replica.members.iter().filter(|one| one.id != replica.node);
+    others
+        .filter(|one| one.quarantined || one.last_contact_ms.is_none_or(|ms| ms >= SILENT_MS))
+        .map(|one| one.id.0)
+        .collect()
 }
 
 /// The ids of the nodes that are sealed, as far as this node knows.

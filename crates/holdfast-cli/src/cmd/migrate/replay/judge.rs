@@ -3,7 +3,7 @@
 use super::Outcome::{self, NewlyAllowed, Refused, Unjudged, Unsupported};
 use super::entities::Entities;
 use super::handlers;
-use crate::cmd::migrate::facts::MigrationStatus;
+use crate::cmd::migrate::facts::parse_status;
 use crate::cmd::migrate::fallback::EVERYBODY;
 use crate::cmd::migrate::verify::kind_of;
 use crate::cmd::policy::log::{Auth, Requested};
@@ -83,8 +83,11 @@ fn route(line: &Json) -> Option<Route> {
 }
 
 async fn status(session: &Session) -> Option<(Vec<String>, Vec<SwitchedRoute>)> {
-    let status = MigrationStatus::parse(&session.get("sys/migration").await.ok()?["data"]).ok()?;
-    Some((status.suspended().to_vec(), status.create_update?.routes))
+    let status = parse_status(&session.get("sys/migration").await.ok()?["data"]).ok()?;
+    Some((
+        status.suspended.unwrap_or_default(),
+        status.create_update?.routes,
+    ))
 }
 
 /// A run moves all root tokens or none. They have access to any path.

@@ -6,7 +6,7 @@ use super::rank::Rank;
 use super::report::Finding;
 use super::servers::{Data, Fault, Servers};
 use super::table::{Row, Special};
-use crate::cmd::migrate::facts::{MigrationStatus, ledger_page};
+use crate::cmd::migrate::facts::{ledger_page, parse_status};
 use crate::output::plain_text;
 use holdfast_access::DEFAULT_POLICY;
 use holdfast_client::Request;
@@ -226,10 +226,10 @@ impl<'a> Walk<'a> {
             .servers
             .ask(1, Some(Request::get("sys/migration")))
             .await?;
-        let status = MigrationStatus::parse(&data.into())
+        let status = parse_status(&data.into())
             .map_err(|_| Fault::Unread("it has an unknown form".to_owned()))?;
         let mut fields = Vec::new();
-        if !status.suspended().is_empty() {
+        if status.suspended.is_some_and(|paths| !paths.is_empty()) {
             fields.push(("suspended".to_owned(), Rank::Narrower));
         }
         match status.create_update {
