@@ -5,8 +5,6 @@ use super::samples::Samples;
 use serde::Serialize;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Maximum lag of a node in log entries before the dashboard warns.
-const LAG_MAX: u64 = 10_000;
 const DAY_S: f64 = 24.0 * 60.0 * 60.0;
 /// When the end of a certificate becomes an alarm.
 const CERTIFICATE_DAYS: f64 = 14.0;
@@ -105,11 +103,10 @@ fn rate(before: &Samples, now: &Samples, seconds: f64, outcomes: &[&str]) -> f64
 
 impl Row {
     fn new(node: &Node, newest: Option<u64>) -> Self {
-        let state = match node {
+        let state = match node.fault {
             _ if !node.reachable => "unreachable",
-            _ if node.quarantined => "quarantined",
-            _ if node.sealed => "sealed",
-            _ => "ok",
+            Some(fault) => fault.label(),
+            None => "ok",
         };
         let role = match node {
             _ if node.leads && node.reachable => "leader",
@@ -147,19 +144,17 @@ impl Row {
 fn alarms(node: &Node, row: &Row, before: Option<&Samples>) -> Vec<String> {
     let name = &node.name;
     let mut alarms = Vec::new();
-    match row.state {
-        "unreachable" => alarms.push(format!("Node {name} does not answer")),
-        "quarantined" => alarms.push(format!(
-            "Node {name} has lost data: holdfast operator members replace {name}"
-        )),
-        "sealed" => alarms.push(format!("Node {name} is sealed: holdfast operator unseal")),
-        _ => {}
+    match (node.fault, name.parse()) {
+        _ if !node.reachable => alarms.push(format!("Node {name} does not answer")),
+        (Some(fault), Ok(id)) => alarms.push(format!("Node {name} {fault}: {}", fault.remedy(id))),
+        (Some(fault), Err(_)) => alarms.push(format!("Node {name} {fault}")),
+        (None, _) => {}
+    }
+    for other in &node.cut_off_from {
+        alarms.push(format!("Nodes {name} and {other} cannot reach each other"));
     }
     if !node.trouble.is_empty() {
         alarms.push(format!("Node {name} reports: {}", node.trouble));
-    }
-    if row.state == "ok" && row.lag.is_some_and(|lag| lag > LAG_MAX) {
-        alarms.push(format!("Node {name} lacks many log entries"));
     }
     let Some(samples) = &node.samples else {
         return alarms;
@@ -203,6 +198,7 @@ fn alarms(node: &Node, row: &Row, before: Option<&Samples>) -> Vec<String> {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+    use holdfast_readiness::health::NodeFault;
     use std::time::{Duration, Instant};
 
     fn samples(requests: u32, failures: u32) -> Samples {
@@ -246,7 +242,7 @@ pub(super) mod tests {
             missing: [].into(),
         };
         now.nodes[0].leads = true;
-        now.nodes[1].sealed = true;
+        now.nodes[1].fault = Some(NodeFault::Sealed);
         now.nodes[1].samples = None;
         now.nodes[2].reachable = false;
         now.nodes[2].last_index = Some(40);

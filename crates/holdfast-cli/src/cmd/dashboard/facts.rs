@@ -3,17 +3,18 @@
 use super::samples::Samples;
 use crate::failure::Failure;
 use crate::output::one_line;
+use crate::response::{elements, typed};
 use crate::session::Session;
 use futures::future::join_all;
 use holdfast_client::{CallError, Client, Request};
+use holdfast_readiness::health::{ClusterHealth, NodeFault, answers};
+use holdfast_wire::{HaMember, HaStatus};
 use serde_json::Value as Json;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// Longest wait for an answer. A node that needs longer is shown as unreachable.
 const ANSWER_TIME: Duration = Duration::from_secs(3);
-/// A node that the others did not hear of for this long is unreachable.
-const SILENT_MS: u64 = 10_000;
 
 /// The cluster at one time.
 pub(super) struct Facts {
@@ -34,8 +35,9 @@ pub(super) struct Node {
     pub(super) version: String,
     pub(super) voter: bool,
     pub(super) leads: bool,
-    pub(super) sealed: bool,
-    pub(super) quarantined: bool,
+    pub(super) fault: Option<NodeFault>,
+    /// The running nodes with a higher ID that it cannot reach.
+    pub(super) cut_off_from: Vec<u64>,
     /// It answered, or the others hear of it.
     pub(super) reachable: bool,
     pub(super) last_index: Option<u64>,
@@ -56,11 +58,8 @@ impl Facts {
         let seal = session.client.call(request).await?.body.unwrap_or_default();
         let mut missing = BTreeSet::new();
         let members = ask(&session.client, Request::get("sys/ha-status")).await;
-        let nodes: Vec<Node> = match members {
-            Ok(found) => {
-                let members = found["nodes"].as_array().into_iter().flatten();
-                members.map(member).collect()
-            }
+        let nodes = match members.and_then(|found| nodes_of(&found)) {
+            Ok(nodes) => nodes,
             Err(why) => {
                 missing.insert(missing_part("the nodes", "sys/ha-status", &why));
                 let mut addresses: Vec<String> = session
@@ -110,24 +109,35 @@ fn missing_part(what: &str, path: &str, why: &str) -> String {
 
 const DENIED: &str = "permission denied";
 
-fn member(member: &Json) -> Node {
-    let contact_ms = member["last_contact_ms"].as_u64();
-    // The part before the plus sign is the version of the API.
-    let version = text(&member["version"]);
-    let version = version.rsplit_once("+holdfast.");
-    Node {
-        name: member["node_id"].to_string(),
-        region: text(&member["region"]),
-        address: text(&member["api_address"]),
-        version: version.map_or_else(String::new, |(_, own)| own.to_owned()),
-        voter: member["voter"] == true,
-        leads: member["active_node"] == true,
-        sealed: member["sealed"] == true,
-        quarantined: member["quarantined"] == true,
-        reachable: contact_ms.is_some_and(|ms| ms < SILENT_MS),
-        last_index: member["last_index"].as_u64(),
-        ..Node::default()
-    }
+fn nodes_of(body: &Json) -> Result<Vec<Node>, String> {
+    let status: HaStatus = typed("sys/ha-status", body).map_err(|why| why.text)?;
+    let health = ClusterHealth::of(&status.nodes);
+    let links = health.broken_links();
+    let node = |(member, shown): (&HaMember, &Json)| {
+        // The part before the plus sign is the version of the API.
+        let version = text(&shown["version"]);
+        let version = version.rsplit_once("+holdfast.");
+        let own = links.iter().filter(|(one, _)| *one == member.node_id);
+        Node {
+            name: member.node_id.to_string(),
+            region: one_line(&member.region),
+            address: one_line(&member.api_address),
+            version: version.map_or_else(String::new, |(_, own)| own.to_owned()),
+            voter: member.voter,
+            leads: member.active_node,
+            fault: health.fault(member),
+            cut_off_from: own.map(|(_, other)| *other).collect(),
+            reachable: answers(member),
+            last_index: member.last_index,
+            ..Node::default()
+        }
+    };
+    Ok(status
+        .nodes
+        .iter()
+        .zip(elements(&body["nodes"]))
+        .map(node)
+        .collect())
 }
 
 /// Adds what the node itself says. Also returns what it did not tell.
@@ -143,10 +153,14 @@ async fn complete(session: &Session, mut node: Node) -> (Node, Option<String>) {
         return (node, why);
     };
     node.reachable = true;
-    node.sealed = health["sealed"] == true;
-    node.leads = health["standby"] == false && !node.sealed;
+    let is_sealed = health["sealed"] == true;
+    // The node knows that sooner than its peers.
+    if matches!(node.fault, None | Some(NodeFault::Sealed)) {
+        node.fault = is_sealed.then_some(NodeFault::Sealed);
+    }
+    node.leads = health["standby"] == false && !is_sealed;
     node.trouble = text(&health["trouble"]);
-    if node.sealed {
+    if is_sealed {
         return (node, None);
     }
     let request = Request::get("sys/metrics");

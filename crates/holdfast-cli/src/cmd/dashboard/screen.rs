@@ -25,7 +25,7 @@ const HEADINGS: [(&str, u16); 12] = [
     ("Node", 5),
     ("Region", 10),
     ("Role", 8),
-    ("State", 11),
+    ("State", 13),
     ("Lag", 6),
     ("Req/s", 7),
     ("Read", 6),
