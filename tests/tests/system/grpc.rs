@@ -71,6 +71,26 @@ async fn health_and_seal_status_report_node_state() {
     assert!(!after.version.is_empty());
     let status = seal.status(SealStatusRequest {}).await.expect("an answer");
     assert!(!status.into_inner().sealed);
+
+    let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
+    cluster
+        .root(1)
+        .post("sys/audit/file", device)
+        .await
+        .expect(204);
+    cluster.root(1).get("sys/mounts").await.expect(200);
+    let file = cluster.nodes[0].data.join("audit/audit.log");
+    std::fs::remove_file(&file).unwrap();
+    std::fs::create_dir(&file).unwrap();
+    cluster.root(1).get("sys/mounts").await.expect(503);
+    assert!(
+        !health
+            .check(CheckRequest {})
+            .await
+            .unwrap()
+            .into_inner()
+            .serving
+    );
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Three nodes behind HAProxy, with the configurations in `cluster-config/haproxy`.
 
+use crate::verdicts::deployments::pass_checklist;
 use holdfast_client::{Client, Event, Token};
 use holdfast_proto::v1::GetRequest;
 use holdfast_tests::{Cluster, Process, are_installed, eventually, free_port, until};
@@ -298,6 +299,8 @@ async fn check_example(example: &str) {
         let passed = format!("nodes/node{id} succeeded, reason: Layer7 check passed, code: 200");
         balancer.wait_for(&passed).await;
     }
+    let ca = cluster.dir().join("certs/ca.pem");
+    cluster.keys.root_token = pass_checklist(&balancer.url, &ca, &cluster.keys.root_token).await;
     check_bound_logins(&cluster, &balancer.url, &login).await;
     check_grpc_and_events(&cluster, &balancer.url).await;
     check_partial_restore(&cluster, &balancer.url).await;

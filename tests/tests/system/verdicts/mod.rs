@@ -5,6 +5,7 @@
     reason = "helpers of tests fail the test that calls them"
 )]
 
+pub(crate) mod deployments;
 pub(crate) mod faults;
 mod one_node;
 mod three_regions;
@@ -12,6 +13,7 @@ mod three_regions;
 use holdfast_doubles::prometheus::firing;
 use holdfast_tests::{Cluster, binary, until};
 use serde_json::Value;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -21,11 +23,20 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The exit code and the output of `holdfast operator …`, which asks node 1.
 pub(crate) fn operator(cluster: &Cluster, token: &str, arguments: &str) -> (i32, String) {
+    let ca = cluster.dir().join("certs/ca.pem");
+    holdfast(
+        &cluster.nodes[0].api,
+        &ca,
+        token,
+        &format!("operator {arguments}"),
+    )
+}
+
+fn holdfast(address: &str, ca: &Path, token: &str, arguments: &str) -> (i32, String) {
     let done = Command::new(binary())
-        .arg("operator")
         .args(arguments.split(' '))
-        .env("HOLDFAST_ADDR", &cluster.nodes[0].api)
-        .env("HOLDFAST_CACERT", cluster.dir().join("certs/ca.pem"))
+        .env("HOLDFAST_ADDR", address)
+        .env("HOLDFAST_CACERT", ca)
         .env("HOLDFAST_MAX_RETRIES", "0")
         .env("HOLDFAST_TOKEN", token)
         .output()

@@ -1,5 +1,6 @@
 //! A cluster that follows the manual passes. Then one fault after the other is added.
 
+use super::deployments::{documented_policy, pass_checklist, token_with};
 use super::faults::{Shim, relay};
 use super::*;
 use holdfast_doubles::prometheus::PROMTOOL;
@@ -7,23 +8,6 @@ use holdfast_shim_layout::{calls, effect};
 use holdfast_tests::{Member, Settings, are_installed, eventually, free_address};
 use serde_json::json;
 use std::sync::atomic::Ordering;
-
-async fn token_with(cluster: &Cluster, name: &str, policy: &str) -> String {
-    let root = cluster.root(1);
-    root.post(
-        &format!("sys/policies/acl/{name}"),
-        json!({ "policy": policy }),
-    )
-    .await
-    .expect(204);
-    let made = root
-        .post("auth/token/create-orphan", json!({ "policies": [name] }))
-        .await;
-    made.expect(200).body["auth"]["client_token"]
-        .as_str()
-        .unwrap()
-        .to_owned()
-}
 
 async fn make_leader(cluster: &Cluster, id: usize) {
     let root = cluster.root(id);
@@ -39,14 +23,6 @@ async fn prepare_for_production(cluster: &mut Cluster) {
     make_leader(cluster, 1).await;
     let root = cluster.root(1);
     for (path, body) in [
-        (
-            "sys/audit/file",
-            json!({ "type": "file", "options": { "file_path": "audit.log" } }),
-        ),
-        (
-            "sys/storage/raft/snapshot-auto/config/hourly",
-            json!({ "interval": "1h", "storage_type": "local" }),
-        ),
         ("sys/auth/approle", json!({ "type": "approle" })),
         (
             "auth/approle/role/app",
@@ -68,33 +44,20 @@ async fn prepare_for_production(cluster: &mut Cluster) {
         );
         assert_eq!(operator(cluster, &cluster.keys.root_token, &add).0, 0);
     }
-    let all =
-        r#"path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }"#;
-    cluster.keys.root_token = token_with(cluster, "admin", all).await;
-    root.post("auth/token/revoke-self", json!({}))
-        .await
-        .expect(204);
+    let ca = cluster.dir().join("certs/ca.pem");
+    cluster.keys.root_token =
+        pass_checklist(&cluster.nodes[0].api, &ca, &cluster.keys.root_token).await;
 }
 
-async fn documented_policy_is_sufficient_and_necessary(cluster: &Cluster) {
-    let manual = include_str!("../../../../docs/operations/deploy.md");
-    let (_, section) = manual.split_once("and this policy:\n\n```hcl\n").unwrap();
-    let policy = section.split("```").next().unwrap();
-    let token = token_with(cluster, "check", policy).await;
-    until("the check to pass", PATIENCE, || async {
-        let (code, report) = check(cluster, &token);
-        (code == 0 && report["not_checked"] == json!([]))
-            .then_some(())
-            .ok_or_else(|| report.to_string())
-    })
-    .await;
+async fn documented_policy_is_necessary(cluster: &Cluster) {
+    let policy = documented_policy();
     let rules =
         "voters,jobs,leases,game days,leases,root tokens,audit,automatic seals,key holders,backups";
     assert_eq!(policy.lines().count(), rules.split(',').count());
     for (line, rule) in policy.lines().zip(rules.split(',')) {
         let (code, report) = check(
             cluster,
-            &token_with(cluster, "check", &policy.replace(line, "")).await,
+            &token_with(&cluster.root(1), "check", &policy.replace(line, "")).await,
         );
         let path = line.split(['"', '*']).nth(1).unwrap();
         assert!(has(&report, "not_checked", rule, path), "{line}: {report}");
@@ -104,6 +67,17 @@ async fn documented_policy_is_sufficient_and_necessary(cluster: &Cluster) {
             "{line}"
         );
     }
+}
+
+fn assert_shows(cluster: &Cluster, command: &str, text: &str) {
+    let ca = cluster.dir().join("certs/ca.pem");
+    let (_, said) = holdfast(
+        &cluster.nodes[0].api,
+        &ca,
+        &cluster.keys.root_token,
+        command,
+    );
+    assert!(said.contains(text), "{command}: {said}");
 }
 
 fn assert_can_stop(cluster: &Cluster, nodes: &str, expected: i32, text: &str) {
@@ -130,6 +104,7 @@ async fn node_that_cannot_audit_leaves_the_load_balancer_and_returns(cluster: &C
     assert_fires("HoldfastErrorBudgetLeak", &before, cluster).await;
     assert_fires("HoldfastWarning", &before, cluster).await;
     assert_rule_fails("audit", "Node 2 cannot write audit records", cluster).await;
+    assert_shows(cluster, "dashboard", "audit failing");
     std::fs::remove_dir(&file).unwrap();
     eventually("a recovery without requests", || async {
         sick.get("sys/health?standbyok=true").await.status == 200
@@ -157,6 +132,42 @@ async fn sick_machine_is_reported(cluster: &Cluster, shim: &Shim) {
     assert_fires("HoldfastSlowFetches", &before, cluster).await;
 }
 
+async fn broken_link_is_reported(cluster: &Cluster, before: &[String]) {
+    assert_rule_fails("nodes", "Nodes 2 and 3 cannot reach each other", cluster).await;
+    assert_rule_fails(
+        "voters",
+        "The failure tolerance is 0. Without node 1",
+        cluster,
+    )
+    .await;
+    assert_fires("HoldfastLinkBroken", before, cluster).await;
+    assert_fires("HoldfastNoSpareNode", before, cluster).await;
+    let state = &cluster
+        .root(1)
+        .get("sys/storage/raft/autopilot/state")
+        .await
+        .body["data"];
+    assert!(
+        state["healthy"] == false && state["failure_tolerance"] == 0,
+        "{state}"
+    );
+    let (_, table) = operator(cluster, &cluster.keys.root_token, "members");
+    for line in [
+        "Node 1 cannot be stopped",
+        "Region north cannot",
+        "Region west can be",
+    ] {
+        assert!(table.contains(line), "{table}");
+    }
+    assert_shows(
+        cluster,
+        "dashboard",
+        "Nodes 2 and 3 cannot reach each other",
+    );
+    let fault = "write sys/gameday/faults kind=isolate nodes=1 duration=5s";
+    assert_shows(cluster, fault, "the fault would stop writes");
+}
+
 async fn lost_nodes_are_reported(cluster: &mut Cluster) {
     let before = scrape(cluster).await;
     cluster.node(3).kill();
@@ -177,6 +188,10 @@ async fn lost_nodes_are_reported(cluster: &mut Cluster) {
     for rule in ["clocks", "disks"] {
         assert!(has(&report, "not_checked", rule, "node 3"), "{report}");
     }
+    assert_eq!(
+        cluster.http(1).get("sys/ceremonies").await.body["unavailable_nodes"],
+        json!([3])
+    );
     assert_fires("HoldfastProbeFailing", &before, cluster).await;
     std::fs::remove_dir_all(&cluster.node(3).data).unwrap();
     cluster.start(3).await;
@@ -214,11 +229,14 @@ async fn cluster_passes_until_a_fault_is_added() {
     );
     let mut cluster = Cluster::create(dir.path(), &settings).unwrap();
     cluster.node(3).variables = shim.variables();
-    (1..=3).for_each(|id| configure_seal(&cluster, id));
+    for id in 1..=3 {
+        configure_seal(&cluster, id);
+        configure(&cluster, id, "[gameday]\nallow_faults = true\n");
+    }
     let mut cluster = cluster.made_ready().await;
     prepare_for_production(&mut cluster).await;
     let before = scrape(&cluster).await;
-    documented_policy_is_sufficient_and_necessary(&cluster).await;
+    documented_policy_is_necessary(&cluster).await;
     assert_can_stop(&cluster, "--region north", 0, "Node 1 can be stopped");
     assert_can_stop(&cluster, "1 9", 1, "node 9 is not a member");
     let mut alerts = firing("", &before, &scrape(&cluster).await);
@@ -230,32 +248,7 @@ async fn cluster_passes_until_a_fault_is_added() {
     is_cut.store(true, Ordering::Relaxed);
     node_that_cannot_audit_leaves_the_load_balancer_and_returns(&cluster).await;
     sick_machine_is_reported(&cluster, &shim).await;
-    assert_rule_fails("nodes", "Nodes 2 and 3 cannot reach each other", &cluster).await;
-    assert_rule_fails(
-        "voters",
-        "The failure tolerance is 0. Without node 1",
-        &cluster,
-    )
-    .await;
-    assert_fires("HoldfastLinkBroken", &before, &cluster).await;
-    assert_fires("HoldfastNoSpareNode", &before, &cluster).await;
-    let state = &cluster
-        .root(1)
-        .get("sys/storage/raft/autopilot/state")
-        .await
-        .body["data"];
-    assert!(
-        state["healthy"] == false && state["failure_tolerance"] == 0,
-        "{state}"
-    );
-    let (_, table) = operator(&cluster, &cluster.keys.root_token, "members");
-    for line in [
-        "Node 1 cannot be stopped",
-        "Region north cannot",
-        "Region west can be",
-    ] {
-        assert!(table.contains(line), "{table}");
-    }
+    broken_link_is_reported(&cluster, &before).await;
     is_cut.store(false, Ordering::Relaxed);
     lost_nodes_are_reported(&mut cluster).await;
 }

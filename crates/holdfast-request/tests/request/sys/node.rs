@@ -40,6 +40,11 @@ async fn health_returns_configurable_status_codes() {
     assert_eq!(health(&cluster.node, "standbyok=true").await, Some(200));
     assert_eq!(health(&cluster.node, "perfstandbyok=1").await, Some(200));
     assert_eq!(health(&cluster.node, "standbycode=206").await, Some(206));
+    cluster.replica.edit_status(|status| {
+        follow(status);
+        status.quorum_age_ms = Some(5_000);
+    });
+    assert_eq!(health(&cluster.node, "standbyok=true").await, Some(474));
     cluster.replica.edit_status(|_| {});
     cluster.replica.set_available(false);
     assert_eq!(health(&cluster.node, "").await, Some(474));
