@@ -8,7 +8,7 @@ use holdfast_contract::{
     normal_name,
 };
 use holdfast_types::NamespaceId;
-use holdfast_types::limits::{LIST_KEYS_MAX, TOKEN_POLICIES_MAX};
+use holdfast_types::limits::TOKEN_POLICIES_MAX;
 use holdfast_types::rfc3339;
 use serde_json::{Map, Value as Json};
 use std::sync::Arc;
@@ -279,7 +279,7 @@ pub(crate) fn page_of(mut keys: Vec<String>, call: &Call) -> Vec<String> {
     }
     let limit = call.fields.integer("limit").filter(|limit| *limit > 0);
     let limit = limit.and_then(|limit| usize::try_from(limit).ok());
-    keys.truncate(limit.unwrap_or(LIST_KEYS_MAX));
+    keys.truncate(limit.unwrap_or(usize::MAX));
     keys
 }
 
@@ -292,11 +292,15 @@ pub(crate) fn keys_with_info(
     /// because each entry needs up to three reads.
     const DETAILED_MAX: usize = 500;
     let mut details = Map::new();
-    if keys.len() <= DETAILED_MAX {
-        for key in &keys {
-            if let Some(info) = info(key)? {
-                details.insert(key.clone(), info);
-            }
+    if keys.len() > DETAILED_MAX {
+        let text = format!(
+            "key_info is omitted; list pages with `limit={DETAILED_MAX}` and `after` to get it"
+        );
+        return Ok(Reply::keys(keys)?.warn(text));
+    }
+    for key in &keys {
+        if let Some(info) = info(key)? {
+            details.insert(key.clone(), info);
         }
     }
     let mut reply = Reply::keys(keys)?;

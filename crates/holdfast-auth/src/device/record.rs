@@ -155,11 +155,15 @@ pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
     let limit = limit.and_then(|limit| usize::try_from(limit).ok());
     names.truncate(limit.unwrap_or(usize::MAX));
     let mut details = Object::new();
-    if names.len() <= DETAILED_MAX {
-        for name in &names {
-            if let Some(device) = load(ctx, name)? {
-                details.insert(name.clone(), show(ctx, name, &device)?.into());
-            }
+    if names.len() > DETAILED_MAX {
+        let text = format!(
+            "key_info is omitted; list pages with `limit={DETAILED_MAX}` and `after` to get it"
+        );
+        return Ok(Reply::keys(names)?.warn(text));
+    }
+    for name in &names {
+        if let Some(device) = load(ctx, name)? {
+            details.insert(name.clone(), show(ctx, name, &device)?.into());
         }
     }
     let mut reply = Reply::keys(names)?;

@@ -3,7 +3,6 @@
 use crate::support::fields::{number, text};
 use holdfast_barrier::{Depth, Name, ScanGuard};
 use holdfast_contract::{Call, Context, Field, Refusal, Reply};
-use holdfast_types::limits::LIST_KEYS_MAX;
 
 /// The field `after`.
 pub(crate) const AFTER: Field =
@@ -104,7 +103,7 @@ pub(crate) fn page(call: &Call, mut keys: Vec<String>) -> Vec<String> {
     if let Some(after) = call.fields.text("after").filter(|after| !after.is_empty()) {
         keys.drain(..keys.partition_point(|key| key.as_str() <= after));
     }
-    keys.truncate(limit(call).unwrap_or(LIST_KEYS_MAX).min(LIST_KEYS_MAX));
+    keys.truncate(limit(call).unwrap_or(usize::MAX));
     keys
 }
 

@@ -82,9 +82,16 @@ pub(super) fn export(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
         }
         keys.insert(number.to_string(), text.into());
     }
-    Ok(Reply::json(
-        json!({ "name": name, "type": key.algorithm.name(), "keys": keys }),
-    ))
+    Ok(exported(call, name, &key, &keys))
+}
+
+/// The response with the [`selected`] versions.
+pub(super) fn exported(call: &Call, name: &str, key: &Key, keys: &Object) -> Reply {
+    let reply = Reply::json(json!({ "name": name, "type": key.algorithm.name(), "keys": keys }));
+    match call.param("version") {
+        "" => manage::warn_of_older(key, reply),
+        _ => reply,
+    }
 }
 
 /// The versions that the path selects: all, `latest`, or a number.

@@ -4,7 +4,7 @@
 //! (RFC 5649). The mount's own RSA-4096 key is created when it is first read.
 
 use super::batch::base64;
-use super::export::selected;
+use super::export::{exported, selected};
 use super::key::{self, Algorithm, KEYS, Material, Secret, Version, check_name, failed};
 use super::{manage, rotation};
 use crate::support::input::pem_error;
@@ -243,7 +243,5 @@ pub(super) fn export_wrapped(ctx: &mut Context<'_>, call: &Call) -> Result<Reply
         wrapped.extend_from_slice(done);
         keys.insert(number.to_string(), BASE64.encode(&wrapped).into());
     }
-    Ok(Reply::json(
-        json!({ "name": name, "type": source.algorithm.name(), "keys": keys }),
-    ))
+    Ok(exported(call, name, &source, &keys))
 }

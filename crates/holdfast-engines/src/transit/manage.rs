@@ -134,7 +134,7 @@ pub(super) fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
         None => (new_key(&call.fields)?, None),
     };
     if let Some(existing) = KEYS.load(ctx, name)? {
-        let reply = Reply::data(describe(ctx, name, &existing, &[])?);
+        let reply = describe(ctx, name, &existing, &[])?;
         return Ok(reply.warn(format!("key {name} already existed and was not changed")));
     }
     check_name(name)?;
@@ -142,7 +142,7 @@ pub(super) fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
         Some(material) => rotation::add_version(ctx, name, &mut key, material),
         None => rotation::rotate_key(ctx, name, &mut key),
     }?;
-    describe(ctx, name, &key, &[]).map(Reply::data)
+    describe(ctx, name, &key, &[])
 }
 
 /// Creates a key for a request that encrypts with it.
@@ -177,7 +177,7 @@ pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
     let key = KEYS.load(ctx, name)?.ok_or(Refusal::NotFound)?;
     let context = base64(call.fields.text("context").unwrap_or_default());
     let context = context.ok_or_else(|| Refusal::field("context", "must be base 64"))?;
-    describe(ctx, name, &key, &context).map(Reply::data)
+    describe(ctx, name, &key, &context)
 }
 
 /// The versions that a response contains.
@@ -186,13 +186,23 @@ pub(super) fn shown(key: &Key) -> std::ops::RangeInclusive<u32> {
     first.max(key.latest.saturating_sub(SHOWN_MAX - 1))..=key.latest
 }
 
+/// Adds a warning to a response with the [`shown`] versions, unless those are all.
+pub(super) fn warn_of_older(key: &Key, reply: Reply) -> Reply {
+    match *shown(key).start() {
+        first if first > key.min_decryption.max(key.oldest) => reply.warn(format!(
+            "versions before {first} are omitted, although they are still valid; export them by number"
+        )),
+        _ => reply,
+    }
+}
+
 /// The response about a key. The context selects the public keys of a derived key.
 pub(super) fn describe(
     ctx: &mut Context<'_>,
     name: &str,
     key: &Key,
     context: &[u8],
-) -> Result<Object, Refusal> {
+) -> Result<Reply, Refusal> {
     let Json::Object(mut data) = json!({
         "name": name,
         "type": key.algorithm.name(),
@@ -253,7 +263,7 @@ pub(super) fn describe(
         versions.insert(number.to_string(), shown);
     }
     add("keys", Json::Object(versions));
-    Ok(data)
+    Ok(warn_of_older(key, Reply::data(data)))
 }
 
 fn describe_version(
@@ -351,7 +361,7 @@ pub(super) fn configure(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Ref
         rotation::schedule(ctx, name, &mut key, latest.created_ms)?;
     }
     KEYS.store(ctx, name, &key)?;
-    describe(ctx, name, &key, &[]).map(Reply::data)
+    describe(ctx, name, &key, &[])
 }
 
 /// Deletes the records of versions below `end`, as many as fit in a transaction. Returns whether all are deleted.
@@ -387,7 +397,7 @@ pub(super) fn trim(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
     key.min_available = version;
     let done = delete_versions(ctx, name, &mut key, version)?;
     KEYS.store(ctx, name, &key)?;
-    let mut reply = Reply::data(describe(ctx, name, &key, &[])?);
+    let mut reply = describe(ctx, name, &key, &[])?;
     reply.again = !done;
     Ok(reply)
 }
@@ -430,5 +440,5 @@ fn mark_deleted(ctx: &mut Context<'_>, call: &Call, deleted: bool) -> Result<Rep
     let mut key = existing(ctx, name)?;
     key.soft_deleted = deleted;
     KEYS.store(ctx, name, &key)?;
-    describe(ctx, name, &key, &[]).map(Reply::data)
+    describe(ctx, name, &key, &[])
 }

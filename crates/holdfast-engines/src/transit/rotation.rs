@@ -138,7 +138,7 @@ pub(super) fn rotate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     } else {
         rotate_key(ctx, name, &mut key)?;
     }
-    super::manage::describe(ctx, name, &key, &[]).map(Reply::data)
+    super::manage::describe(ctx, name, &key, &[])
 }
 
 /// The job: rotates keys that are due, and returns the time until the next one.

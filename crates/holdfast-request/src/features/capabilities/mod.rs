@@ -29,8 +29,8 @@ const POLICIES_MAX: usize = 2_000;
 const EXAMINED_MAX: usize = 10_000;
 /// Maximum number of tokens, and of identities, per response of `sys/access`.
 const SHOWN_MAX: usize = 1_000;
-/// Maximum total number of policies, tokens, users and roles that `sys/access` reads. The rest of
-/// the transaction's read set is reserved for parent tokens and the request itself.
+/// Maximum total number of policies, users and roles that `sys/access` reads. The rest of
+/// the transaction's read set is reserved for the request itself.
 const READS_MAX: usize = TXN_ASSERTS_MAX * 3 / 4;
 
 pub(crate) static ROUTES: &[Route] = &[

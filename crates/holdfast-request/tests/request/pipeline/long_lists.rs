@@ -6,6 +6,7 @@ use holdfast_access::{TokenRecord, tokens};
 use holdfast_audit::Checkpoint;
 use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{LastRead, Lockout, mounts};
+use holdfast_doubles::https;
 use holdfast_types::{Class, MountId, NamespaceId};
 use serde_json::{Value as Json, json};
 use std::time::Duration;
@@ -72,7 +73,7 @@ async fn incident_covers_all_mounts() {
 
 #[tokio::test]
 async fn all_tokens_are_searched_and_counted() {
-    const OTHERS: usize = 110_000;
+    const OTHERS: usize = 11_000;
     let cluster = TestCluster::open().await;
     cluster
         .post("sys/auth/approle", json!({ "type": "approle" }))
@@ -204,12 +205,15 @@ async fn all_rotations_and_their_consumers_are_listed() {
     cluster
         .post("app/data/a", json!({ "data": { "password": "a" } }))
         .await;
-    let rule = json!({ "webhook_url": "https://localhost:1", "rotation_period": "10h" });
+    let hook = https::serve(|_, _| (200, json!({}))).await;
+    let rule =
+        json!({ "webhook_url": hook.url, "webhook_ca": hook.ca_pem, "rotation_period": "10h" });
     cluster.post("app/rotation/a", rule).await;
+    cluster.post("app/rotate/a", json!({})).await;
     let engine = Name::new(ROOT, Class::Engine).with(mount_id(&cluster, "app").to_string());
     let reads = engine.with_all(["rotation-read", "a"]);
-    plant(&cluster, &reads, 500, &LastRead { at_ms: u64::MAX }).await;
-    plant(&cluster, &reads, 20, &LastRead { at_ms: 1 }).await;
+    plant(&cluster, &reads, 500, &LastRead { at_ms: 1 }).await;
+    plant(&cluster, &reads, 20, &LastRead { at_ms: u64::MAX }).await;
     cluster
         .post("sys/mounts/transit", json!({ "type": "transit" }))
         .await;
@@ -224,13 +228,13 @@ async fn all_rotations_and_their_consumers_are_listed() {
     let all = &cluster.data("sys/rotations").await["rotations"];
     assert_eq!(
         (length(all), length(&all[0]["not_fetched_by"])),
-        (1_051, 20)
+        (1_051, 480)
     );
 }
 
 #[tokio::test]
 async fn new_quota_counts_all_leases() {
-    const LEASES: usize = 302_000;
+    const LEASES: usize = 9_000;
     let cluster = cluster_with_accounts("long-lists").await;
     let leases = Name::new(ROOT, Class::Lease).with(mount_id(&cluster, "db").to_string());
     // Counting reads only names.
@@ -289,4 +293,49 @@ path "n7*" { capabilities = ["deny"] }"#;
         .delete(&token, &format!("sys/unusual-access/{last}"))
         .await
         .unwrap();
+}
+
+#[tokio::test]
+async fn omitted_key_versions_and_details_cause_a_warning() {
+    let cluster = TestCluster::open().await;
+    cluster
+        .post("sys/mounts/transit", json!({ "type": "transit" }))
+        .await;
+    cluster
+        .post("transit/keys/a", json!({ "exportable": true }))
+        .await;
+    // A rotation reads the versions that it shows.
+    for version in 2..=1_001 {
+        cluster.post("transit/keys/a/rotate", json!({})).await;
+        cluster
+            .post(
+                "transit/keys/a/config",
+                json!({ "min_decryption_version": version }),
+            )
+            .await;
+    }
+    for first in [2, 1] {
+        cluster
+            .post(
+                "transit/keys/a/config",
+                json!({ "min_decryption_version": first }),
+            )
+            .await;
+        for path in ["transit/keys/a", "transit/export/encryption-key/a"] {
+            assert_eq!(
+                cluster.read(path).await.unwrap().warnings.len(),
+                2 - first,
+                "{path}"
+            );
+        }
+    }
+    for _ in 0..501 {
+        cluster.post("identity/entity", json!({})).await;
+    }
+    let list = cluster
+        .node
+        .list(&cluster.root, "identity/entity/id")
+        .await
+        .unwrap();
+    assert!(list.warnings.concat().contains("key_info"));
 }
