@@ -15,12 +15,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Identifies the content of a file: inode, time of the last change, size.
+/// Identifies the content and the permissions of a file: inode, time of the last change, size.
 pub(crate) type Stamp = Option<(u64, i64, i64, u64)>;
 
 pub(crate) fn stamp(path: &Path) -> Stamp {
     let found = std::fs::metadata(path).ok()?;
-    Some((found.ino(), found.mtime(), found.mtime_nsec(), found.size()))
+    Some((found.ino(), found.ctime(), found.ctime_nsec(), found.size()))
 }
 
 /// Seconds since the Unix epoch.
@@ -65,6 +65,8 @@ pub(crate) struct Renewal {
     /// The one that the transport uses.
     identity: Identity,
     files: Vec<Stamp>,
+    /// Why they cannot be used. The node keeps its previous certificates, but would not start.
+    pub(crate) files_error: Option<String>,
     /// It was logged that other names wait for the unseal.
     awaits_unseal: bool,
 }
@@ -84,6 +86,7 @@ impl Renewal {
             listeners,
             identity,
             files: stamps(config),
+            files_error: None,
             awaits_unseal: false,
         };
         renewal.report();
@@ -122,6 +125,12 @@ impl Renewal {
 
     /// Uses the current certificate files for new connections.
     pub(crate) fn reload(&mut self) -> Result<(), String> {
+        let loaded = self.load_files();
+        self.files_error = loaded.clone().err();
+        loaded
+    }
+
+    fn load_files(&mut self) -> Result<(), String> {
         let identity = load_identity(&self.config).map_err(|error| error.to_string())?;
         let renewed = self.transport.renew(&identity);
         renewed.map_err(|error| error.to_string())?;

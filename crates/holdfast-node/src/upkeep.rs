@@ -76,6 +76,9 @@ impl Upkeep {
             let names = &report.applied.tls_names;
             results.extend(self.renewal.round(names, self.consensus.clock_agrees()));
             report.missing_tls_names = self.renewal.missing_names(names);
+            report.configuration_error = report
+                .configuration_error
+                .or_else(|| self.renewal.files_error.clone());
             self.core.report_settings(report);
             results.push(self.save_members(&mut members));
             results.push(self.observe_peers());

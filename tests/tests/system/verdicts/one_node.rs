@@ -105,7 +105,14 @@ async fn each_omission_is_reported() {
     assert_rule_fails("monitoring", "Nothing monitors", &cluster).await;
     last_passed_rehearsal_outlives_later_results(&cluster).await;
     assert_rule_fails("read leases", "nowhere", &cluster).await;
+    let (key, moved) = (
+        cluster.dir().join("certs/node-1.key"),
+        cluster.dir().join("moved"),
+    );
+    std::fs::rename(&key, &moved).unwrap();
     audit_and_backups_fail(&cluster).await;
+    assert_rule_fails("configuration files", "node-1.key", &cluster).await;
+    std::fs::rename(moved, key).unwrap();
 
     cluster.node(1).stop();
     shim.shift_clock(0);
