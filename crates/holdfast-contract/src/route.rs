@@ -355,6 +355,8 @@ pub enum NodeAction {
     OpenApi,
     /// Send a snapshot of the state.
     SaveSnapshot,
+    /// Find out whether the newest snapshot of a schedule is still there.
+    ProbeSnapshot,
     /// Replace the state with a snapshot.
     RestoreSnapshot {
         /// Also if it is of another cluster.

@@ -5,7 +5,7 @@ use futures::future::join_all;
 use holdfast_wire::{
     AnsweringNode, AuditDevice, AutoSeals, CustodyCounts, FailingLeases, HaMember, HaStatus,
     HolderRoster, MemberView, MigrationStatus, NodeHealth, ParkedJobs, PathAccess, Rehearsals,
-    ScheduleConfig, ScheduleStatus, SealSummary,
+    ScheduleConfig, ScheduleStatus, SealSummary, SnapshotProbe,
 };
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -76,7 +76,7 @@ pub struct Facts {
     pub(crate) own_token: Fact<OwnToken>,
     /// Who has access to everything.
     pub(crate) access: Fact<PathAccess>,
-    pub(crate) schedules: Fact<Vec<(String, ScheduleConfig, ScheduleStatus)>>,
+    pub(crate) schedules: Fact<Vec<ScheduleFacts>>,
     pub(crate) leases: Fact<FailingLeases>,
     pub(crate) jobs: Fact<ParkedJobs>,
     pub(crate) holders: Fact<(CustodyCounts, HolderRoster)>,
@@ -96,6 +96,13 @@ pub(crate) struct NodeFacts {
 #[derive(Deserialize)]
 pub(crate) struct OwnToken {
     pub(crate) accessor: String,
+}
+
+pub(crate) struct ScheduleFacts {
+    pub(crate) name: String,
+    pub(crate) config: ScheduleConfig,
+    pub(crate) status: ScheduleStatus,
+    pub(crate) probe: Fact<SnapshotProbe>,
 }
 
 #[derive(Deserialize)]
@@ -216,9 +223,7 @@ async fn ask_node(source: &impl FactSource, member: &HaMember) -> NodeFacts {
     }
 }
 
-async fn schedules(
-    source: &impl FactSource,
-) -> Fact<Vec<(String, ScheduleConfig, ScheduleStatus)>> {
+async fn schedules(source: &impl FactSource) -> Fact<Vec<ScheduleFacts>> {
     let config = format!("{SCHEDULES}/config");
     let names: ScheduleNames = match read(source, None, &config, &[("list", "true")]).await {
         // As in Vault, an empty list has status 404.
@@ -229,7 +234,13 @@ async fn schedules(
     for name in names.keys {
         let config = read(source, None, &format!("{config}/{name}"), &[]).await?;
         let status = read(source, None, &format!("{SCHEDULES}/status/{name}"), &[]).await?;
-        schedules.push((name, config, status));
+        let probe = read(source, None, &format!("{SCHEDULES}/probe/{name}"), &[]).await;
+        schedules.push(ScheduleFacts {
+            name,
+            config,
+            status,
+            probe,
+        });
     }
     Ok(schedules)
 }

@@ -1,6 +1,6 @@
 //! Checks of the cluster as a whole.
 
-use crate::facts::{Fact, Facts, Unknown};
+use crate::facts::{Fact, Facts, ScheduleFacts, Unknown};
 use crate::report::{Checked, Weight};
 use crate::rules_of_quorum::faults;
 use holdfast_sanitize::shell_word;
@@ -306,6 +306,54 @@ pub(crate) fn jobs(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     Ok(())
 }
 
+fn schedule(facts: &Facts, checked: &mut Checked, one: &ScheduleFacts) -> Fact<()> {
+    let (name, config, status) = (&one.name, &one.config, &one.status);
+    let age_s = status
+        .last_snapshot_time
+        .as_ref()
+        .map(|time| facts.age_s(time))
+        .transpose()?;
+    let warning = &status.last_retention_warning;
+    if !warning.is_empty() {
+        checked.add(
+            Weight::Advice,
+            format!("Schedule {name} cannot delete its older snapshots ({warning})"),
+            "the bucket keeps more snapshots than the schedule says",
+            "raise --keep of the schedule to cover the bucket's retention period",
+        );
+    }
+    let error = &status.last_snapshot_error;
+    let what = match age_s {
+        _ if !error.is_empty() => {
+            format!("The last snapshot of schedule {name} failed ({error})")
+        }
+        None => format!("Schedule {name} has saved no snapshot yet"),
+        Some(age_s)
+            if age_s > HOUR_S.saturating_add_unsigned(config.interval.saturating_mul(2)) =>
+        {
+            let hours = age_s / HOUR_S;
+            format!("The last verified snapshot of schedule {name} is {hours} hours old")
+        }
+        Some(_) if status.last_snapshot_predates_rekey == Some(true) => {
+            format!("The last snapshot of schedule {name} needs the key shares from before a rekey")
+        }
+        // A server with this route also reports rekeys.
+        Some(_) => match one.probe.as_ref().map_err(|why| checked.skip(why)) {
+            Ok(probe) if !probe.error.is_empty() => format!(
+                "The last snapshot of schedule {name} cannot be read ({})",
+                probe.error
+            ),
+            _ => return Ok(()),
+        },
+    };
+    let fix = match error.starts_with("paused") {
+        true => format!("holdfast operator snapshot schedule resume {name}"),
+        false => format!("holdfast operator snapshot schedule run {name}"),
+    };
+    checked.add(Weight::Serious, what, "newer data cannot be restored", fix);
+    Ok(())
+}
+
 fn schedules(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     let schedules = facts.schedules.as_ref()?;
     let remote = "holdfast operator snapshot schedule set hourly --every 1h --to s3://BUCKET/FOLDER --access-key ID";
@@ -318,52 +366,12 @@ fn schedules(facts: &Facts, checked: &mut Checked) -> Fact<()> {
         );
         return Ok(());
     }
-    for (name, config, status) in schedules {
-        let age_s = status
-            .last_snapshot_time
-            .as_ref()
-            .map(|time| facts.age_s(time))
-            .transpose()?;
-        let warning = &status.last_retention_warning;
-        if !warning.is_empty() {
-            checked.add(
-                Weight::Advice,
-                format!("Schedule {name} cannot delete its older snapshots ({warning})"),
-                "the bucket keeps more snapshots than the schedule says",
-                "raise --keep of the schedule to cover the bucket's retention period",
-            );
-        }
-        let error = &status.last_snapshot_error;
-        let what = match age_s {
-            _ if !error.is_empty() => {
-                format!("The last snapshot of schedule {name} failed ({error})")
-            }
-            None => format!("Schedule {name} has saved no snapshot yet"),
-            Some(age_s)
-                if age_s > HOUR_S.saturating_add_unsigned(config.interval.saturating_mul(2)) =>
-            {
-                let hours = age_s / HOUR_S;
-                format!("The last verified snapshot of schedule {name} is {hours} hours old")
-            }
-            Some(_) if status.last_snapshot_predates_rekey == Some(true) => format!(
-                "The last snapshot of schedule {name} needs the key shares from before a rekey"
-            ),
-            Some(_) => {
-                if status.last_snapshot_predates_rekey.is_none() {
-                    checked.skip(format!("the server does not report which key shares open the snapshot of schedule {name}"));
-                }
-                continue;
-            }
-        };
-        let fix = match error.starts_with("paused") {
-            true => format!("holdfast operator snapshot schedule resume {name}"),
-            false => format!("holdfast operator snapshot schedule run {name}"),
-        };
-        checked.add(Weight::Serious, what, "newer data cannot be restored", fix);
+    for one in schedules {
+        schedule(facts, checked, one)?;
     }
     if schedules
         .iter()
-        .all(|(_, config, _)| config.storage_type == "local")
+        .all(|one| one.config.storage_type == "local")
     {
         checked.add(
             Weight::Advice,

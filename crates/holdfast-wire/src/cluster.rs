@@ -83,6 +83,13 @@ pub struct ScheduleStatus {
     pub last_snapshot_predates_rekey: Option<bool>,
 }
 
+/// `sys/storage/raft/snapshot-auto/probe/NAME`.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct SnapshotProbe {
+    /// Empty if the start of the newest snapshot can be read.
+    pub error: String,
+}
+
 /// `sys/ceremonies`.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct CeremonyOverview {

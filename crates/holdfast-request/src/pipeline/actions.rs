@@ -42,6 +42,7 @@ impl NodeRoute {
             && !matches!(
                 self.action,
                 NodeAction::SaveSnapshot
+                    | NodeAction::ProbeSnapshot
                     | NodeAction::SearchAudit
                     | NodeAction::Diagnose(DiagnoseAction::InFlight | DiagnoseAction::Monitor)
             )
@@ -135,6 +136,7 @@ impl Core {
                     .restore_snapshot(base, client, Restorer::Operator { force })
                     .await
             }
+            NodeAction::ProbeSnapshot => snapshots.probe_saved(base, fields).await,
             NodeAction::LoadSnapshot => snapshots.load_snapshot(barrier, client).await,
             NodeAction::LoadedSnapshots => Ok(snapshots.loaded_snapshots()),
             NodeAction::UnloadSnapshot => snapshots.unload_snapshot(fields),

@@ -171,6 +171,7 @@ async fn broken_link_is_reported(cluster: &Cluster, before: &[String]) {
 async fn lost_nodes_are_reported(cluster: &mut Cluster) {
     let before = scrape(cluster).await;
     cluster.node(3).kill();
+    std::fs::remove_dir_all(cluster.nodes[0].data.join("backups")).unwrap();
     // A new leader probes soon.
     make_leader(cluster, 2).await;
     for _ in 0..10 {
@@ -185,6 +186,10 @@ async fn lost_nodes_are_reported(cluster: &mut Cluster) {
     // The last response of node 3 is still recent.
     assert_can_stop(cluster, "2", FOUND, "node 3 is unreachable");
     let report = assert_rule_fails("nodes", "Node 3 is unreachable", cluster).await;
+    assert!(
+        has(&report, "findings", "backups", "hourly cannot be read"),
+        "{report}"
+    );
     for rule in ["clocks", "disks"] {
         assert!(has(&report, "not_checked", rule, "node 3"), "{report}");
     }

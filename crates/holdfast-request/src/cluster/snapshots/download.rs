@@ -5,18 +5,22 @@ use crate::base::Base;
 use bytes::Bytes;
 use holdfast_barrier::Barrier;
 use holdfast_connectors::aws::s3::Bucket;
-use holdfast_contract::{Purpose, Refusal, Reply};
+use holdfast_contract::{Fields, Purpose, Refusal, Reply};
 use holdfast_types::{NamespaceId, NodeId};
+use holdfast_wire::SnapshotProbe;
+use serde_json::json;
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::mpsc;
 
 /// Begins a peer's question for a part of a file, and an answer that is no error.
 pub(crate) const FILE_PART: &[u8] = b"snapshot part\0";
 /// Fits a message between nodes.
 const PART_BYTES: usize = 512 * 1024;
+const PROBE_TIME: Duration = Duration::from_secs(10);
 
 /// A snapshot that a schedule has saved.
 struct SavedFile {
@@ -27,6 +31,19 @@ struct SavedFile {
 }
 
 impl SavedFile {
+    async fn probe(&self, base: &Base) -> Result<(), String> {
+        let read = base
+            .asker(NamespaceId::ROOT, Purpose::Other)
+            .scope(self.part(0));
+        let why = match tokio::time::timeout(PROBE_TIME, Box::pin(read)).await {
+            Ok(Ok(start)) if start.is_empty() => "it is empty".to_owned(),
+            Ok(Ok(_)) => return Ok(()),
+            Ok(Err(why)) => why,
+            Err(_) => "no answer in time".to_owned(),
+        };
+        Err(format!("{}: {why}", self.url))
+    }
+
     /// The bytes from this offset on; none at the end.
     async fn part(&self, from: u64) -> Result<Vec<u8>, String> {
         let moved = "the destination of the schedule has changed; save a new snapshot";
@@ -73,17 +90,34 @@ pub(crate) async fn file_part(directory: Option<PathBuf>, question: Vec<u8>) -> 
 }
 
 impl Snapshots {
-    pub(crate) async fn send_saved(&self, base: &Base, name: &str) -> Result<Reply, Refusal> {
-        let turn = self.turn_to_send()?;
+    /// The newest snapshot of a schedule, and the URL of the one that is being saved.
+    fn saved(&self, base: &Base, name: &str) -> Result<(SavedFile, String), Refusal> {
         let mut txn = base.begin_local()?;
-        let saved = schedule::load_status(&mut txn, name)?.saved;
+        let status = schedule::load_status(&mut txn, name)?;
         let file = SavedFile {
-            url: saved.ok_or(Refusal::NotFound)?.url,
+            url: status.saved.ok_or(Refusal::NotFound)?.url,
             bucket: schedule::load(&mut txn, name)?.and_then(|schedule| schedule.bucket()),
             barrier: Arc::clone(&base.barrier),
             directory: self.directory.clone(),
         };
-        drop(txn);
+        Ok((file, status.running_url))
+    }
+
+    pub(crate) async fn probe_saved(&self, base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
+        let (mut file, running) = self.saved(base, fields.text("name").unwrap_or_default())?;
+        let mut probed = file.probe(base).await;
+        // Retention deletes a snapshot before its successor is recorded.
+        if probed.is_err() && !running.is_empty() {
+            file.url = running;
+            probed = file.probe(base).await.or(probed);
+        }
+        let error = probed.err().unwrap_or_default();
+        Ok(Reply::json(json!(SnapshotProbe { error })))
+    }
+
+    pub(crate) async fn send_saved(&self, base: &Base, name: &str) -> Result<Reply, Refusal> {
+        let turn = self.turn_to_send()?;
+        let (file, _) = self.saved(base, name)?;
         let asker = base.asker(NamespaceId::ROOT, Purpose::Other);
         let mut part = (asker.clone().scope(file.part(0)).await)
             .map_err(|why| Refusal::Unavailable(format!("cannot read {}: {why}", file.url)))?;

@@ -25,6 +25,13 @@ pub(crate) static NODE_ROUTES: &[Route] = &[
     )
     .guard(Guard::Sudo),
     Route::new(
+        "storage/raft/snapshot-auto/probe/{name}",
+        "Checks that the newest snapshot of a schedule still exists, by reading its start.",
+        &[super::schedule::NAME],
+        &[Method::node(Operation::Read, NodeAction::ProbeSnapshot)],
+    )
+    .guard(Guard::Sudo),
+    Route::new(
         "storage/raft/snapshot-force",
         "Restores a snapshot, even if it is from another cluster or requires previous key shares.",
         &[],

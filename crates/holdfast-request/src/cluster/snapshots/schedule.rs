@@ -187,7 +187,7 @@ pub(crate) struct Status {
     next_ms: u64,
     /// When the snapshot that is being saved began.
     running_ms: u64,
-    running_url: String,
+    pub(super) running_url: String,
     /// The last attempt.
     start_ms: u64,
     end_ms: u64,
