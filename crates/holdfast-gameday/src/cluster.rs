@@ -6,14 +6,15 @@ use crate::target::ClusterView;
 use anyhow::{Context, ensure};
 use holdfast_client::{CallError, Client, Consistency, Request};
 use holdfast_readiness::health::{ClusterHealth, NodeFault};
-use holdfast_wire::HaStatus;
+use holdfast_wire::{AuditDevice, HaStatus};
 use serde::Serialize;
 use serde_json::{Value as Json, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-const NO_AUDIT: &str = "there is no audit device: `holdfast audit enable file file_path=audit.log`";
+const NO_AUDIT: &str =
+    "there is no audit device that keeps records: `holdfast audit enable file file_path=audit.log`";
 const RESULTS_ROUTE: &str = "sys/gameday/results";
 /// Nodes ping each other every second, so what they say about others may be this old.
 const NEWS_TIME: Duration = Duration::from_secs(3);
@@ -83,8 +84,16 @@ pub(crate) async fn survey(
             .map(Duration::from_secs),
         is_batch: token["type"] == "batch",
     };
-    let audit = match client.call(Request::get("sys/audit")).await {
-        Ok(found) if found.data().is_some_and(|all| !all.is_empty()) => {
+    let devices = match client.call(Request::get("sys/audit")).await {
+        Ok(found) => holdfast_readiness::parse::<BTreeMap<String, AuditDevice>>(
+            "sys/audit",
+            &found.body.unwrap_or_default(),
+        )
+        .map_err(|why| why.to_string()),
+        Err(why) => Err(why.to_string()),
+    };
+    let audit = match devices {
+        Ok(all) if !all.values().all(AuditDevice::discards) => {
             Finding::new(true, "requests are recorded by an audit device")
         }
         Ok(_) => Finding::new(false, NO_AUDIT),

@@ -85,11 +85,13 @@ pub(crate) fn audit(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     faults(facts, checked, "audit").unwrap_or_else(|why| checked.skip(why));
     let devices = facts.audit.as_ref()?;
     let is_required = |device: &AuditDevice| {
-        let has = |name, value| device.options.get(name).is_some_and(|own| own == value);
-        let discards = has("file_path", "discard") || has("path", "discard");
+        let is_optional = device
+            .options
+            .get("required")
+            .is_some_and(|own| own == "false");
         device
             .required
-            .unwrap_or(!discards && !has("required", "false"))
+            .unwrap_or(!device.discards() && !is_optional)
     };
     let fix = "holdfast audit enable file file_path=audit.log";
     match (devices.len(), devices.values().any(is_required)) {

@@ -13,6 +13,17 @@ pub struct AuditDevice {
     pub required: Option<bool>,
 }
 
+impl AuditDevice {
+    #[must_use]
+    pub fn discards(&self) -> bool {
+        ["file_path", "path"].iter().any(|name| {
+            self.options
+                .get(*name)
+                .is_some_and(|path| path == "discard")
+        })
+    }
+}
+
 /// `sys/access/PATH`.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct PathAccess {

@@ -141,6 +141,12 @@ async fn rehearsal_needs_audit_and_confirmation_and_is_recorded() {
         command.output().unwrap()
     };
     let text = |done: &Output| String::from_utf8_lossy(&done.stdout).into_owned();
+    let device = json!({ "type": "file", "options": { "file_path": "discard" } });
+    cluster
+        .root(1)
+        .post("sys/audit/none", device)
+        .await
+        .expect(204);
     let unready = run(&["--confirm", "test"]);
     assert_eq!(unready.status.code(), Some(2), "{unready:?}");
     assert!(text(&unready).contains("NOT READY  there is no audit device"));

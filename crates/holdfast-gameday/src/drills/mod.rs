@@ -65,6 +65,14 @@ pub(crate) async fn run(
     match (done, next_step(evidence)) {
         (Err(why), Some(step)) if !is_denied(&why) => {
             step.error = Some(format!("did not happen: {why:#}"));
+            for later in evidence
+                .steps
+                .iter_mut()
+                .filter(|step| step.after_ms.is_none())
+                .skip(1)
+            {
+                later.error = Some("not checked, because an earlier step failed".to_owned());
+            }
             Ok(())
         }
         (done, _) => done,
