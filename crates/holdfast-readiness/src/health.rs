@@ -153,14 +153,7 @@ impl<'a> ClusterHealth<'a> {
         health.leader = health.select(|one| one.active_node && answers(one));
         health.electors = health.select(|one| one.voter && !(one.quarantined && answers(one)));
         health.serving = health.select(|one| health.fault(one).is_none());
-        health.working = health.select(|one| {
-            let fault = health.fault(one);
-            one.voter
-                && matches!(
-                    fault,
-                    None | Some(NodeFault::Sealed | NodeFault::AuditFailing)
-                )
-        });
+        health.working = health.select(|one| one.voter && health.replicates(one));
         for one in members {
             let known = health.select(|other| link(one, other) == Some(true));
             let possible = health.select(|other| link(one, other) != Some(false));
@@ -184,6 +177,13 @@ impl<'a> ClusterHealth<'a> {
         all.filter(|(one, _)| wanted(one))
             .map(|(_, at)| 1 << at)
             .sum()
+    }
+
+    fn replicates(&self, member: &HaMember) -> bool {
+        matches!(
+            self.fault(member),
+            None | Some(NodeFault::Sealed | NodeFault::AuditFailing)
+        )
     }
 
     /// The worst fault of a member.
@@ -315,7 +315,8 @@ impl<'a> ClusterHealth<'a> {
                     self.members[at].node_id
                 ),
             };
-            match self.problems(nodes).join("; ") {
+            let is_about_votes = matches!(shortfall, Shortfall::Voters(_) | Shortfall::Links);
+match self.problems(nodes, is_about_votes).join("; ") {
                 causes if causes.is_empty() => what,
                 causes => format!("{what} ({causes})"),
             }
@@ -327,11 +328,12 @@ impl<'a> ClusterHealth<'a> {
     }
 
     /// What is wrong or unknown among the other members.
-    fn problems(&self, except: &[u64]) -> Vec<String> {
+    fn problems(&self, except: &[u64], is_about_votes: bool) -> Vec<String> {
         let others = self
             .members
             .iter()
-            .filter(|one| !except.contains(&one.node_id));
+            .filter(|one| !except.contains(&one.node_id))
+            .filter(|one| !is_about_votes || one.voter && !self.replicates(one));
         let fault = |one: &HaMember| Some(format!("node {} {}", one.node_id, self.fault(one)?));
         let mut problems: Vec<String> = others.filter_map(fault).collect();
         for (links, what) in [

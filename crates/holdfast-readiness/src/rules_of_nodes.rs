@@ -45,10 +45,7 @@ pub(crate) fn automatic_seals(facts: &Facts, checked: &mut Checked) -> Fact<()> 
     let nodes = checked.of_nodes(facts, |node| &node.seals)?;
     let all = || nodes.iter().flat_map(|(_, node)| &node.seals);
     let is_configured = |seal: &AutoSeal| seal.state != AutoSealState::NotConfigured;
-    let (why, fix) = (
-        "after a restart the node waits for key holders",
-        "holdfast operator auto-unseal list",
-    );
+    let why = "after a restart the node waits for key holders";
     for (id, node) in &nodes {
         for seal in &node.seals {
             let state = match seal.state {
@@ -58,6 +55,13 @@ pub(crate) fn automatic_seals(facts: &Facts, checked: &mut Checked) -> Fact<()> 
                 AutoSealState::NotConfigured => "not configured on this node",
                 AutoSealState::NotAdded => "not added to the cluster",
                 AutoSealState::Fails => "fails",
+            };
+            let fix = match seal.state {
+                AutoSealState::NotAdded => format!(
+                    "holdfast operator auto-unseal add {}, with --addr of this node",
+                    seal.name
+                ),
+                _ => "holdfast operator auto-unseal list".to_owned(),
             };
             let error = seal
                 .error
@@ -110,7 +114,7 @@ pub(crate) fn encryption(facts: &Facts, checked: &mut Checked) -> Fact<()> {
             Weight::Serious,
             format!("Clients use plain HTTP (nodes: {})", plain.join(", ")),
             "tokens and secrets are readable on the way",
-            "set `tls` in [api] of holdfast.toml; holdfast cluster certs makes certificates",
+            "set `tls` in [api] of holdfast.toml; holdfast cluster certs --host NAME makes certificates",
         );
     }
     Ok(())

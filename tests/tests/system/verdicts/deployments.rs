@@ -41,8 +41,8 @@ pub(super) async fn token_with(root: &Http, name: &str, policy: &str) -> String 
 
 /// Works through the production checklist until the check passes. Returns the token that replaces the root token.
 pub(crate) async fn pass_checklist(address: &str, ca: &Path, root_token: &str) -> String {
-    let root =
-        Http::trusting(address, Some(&fs::read_to_string(ca).unwrap())).with_token(root_token);
+    let pem = fs::read_to_string(ca).unwrap();
+    let root = Http::trusting(address, Some(&pem)).with_token(root_token);
     if root.get("sys/audit").await.body["data"]["file/"].is_null() {
         let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
         root.post("sys/audit/file", device).await.expect(204);
@@ -57,7 +57,16 @@ pub(crate) async fn pass_checklist(address: &str, ca: &Path, root_token: &str) -
     root.post("auth/token/revoke-self", json!({}))
         .await
         .expect(204);
+    let members = root.with_token(&admin).get("sys/ha-status").await.body;
     until("the check to pass", PATIENCE, || async {
+        for node in members["nodes"].as_array().unwrap() {
+            let scraper = Http::trusting(node["api_address"].as_str().unwrap(), Some(&pem))
+                .with_token(&admin);
+            scraper
+                .with_header("accept", "text/plain")
+                .get("sys/metrics")
+                .await;
+        }
         let (code, text) = holdfast(address, ca, &token, "operator check --json");
         let report: Value = serde_json::from_str(&text).expect(&text);
         (code == 0 && report["not_checked"] == json!([]))

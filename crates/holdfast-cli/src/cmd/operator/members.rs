@@ -190,6 +190,7 @@ fn verdicts(members: &[HaMember], health: &ClusterHealth<'_>) -> Vec<String> {
     let mut lines = vec![
         String::new(),
         format!("Failure tolerance: {}", health.failure_tolerance()),
+        "A failure shows here within 5 s. Before you stop a node, use `can-stop`.".to_owned(),
     ];
     for (one, other) in health.broken_links() {
         lines.push(format!("Nodes {one} and {other} cannot reach each other."));

@@ -12,7 +12,7 @@ use serde_json::{Value as Json, json};
 
 /// Check production readiness, and list the findings by severity with their remedies.
 ///
-/// All nodes must be reachable from this machine. Requires `read`, `list` and `sudo` on sys/*.
+/// All nodes must be reachable from this machine. docs/operations/deploy.md has the required policy.
 /// Exits with 3 if a finding is serious or a check that can find something serious could not run.
 #[derive(Args)]
 pub(crate) struct Check {}
