@@ -48,6 +48,8 @@ pub enum Leak {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct LeakedCredential {
     pub logins: Vec<String>,
+    /// The auth methods whose policies for it are not known.
+    pub unknown_logins: Option<Vec<String>>,
     /// The caller's own token belongs to it.
     pub calls: bool,
     /// It could have given itself any right.

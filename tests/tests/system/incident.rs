@@ -101,6 +101,18 @@ async fn incident_with_an_incomplete_plan_stays_open() {
     root.post("secret/data/app", json!({ "data": { "k": 1 } }))
         .await
         .expect(200);
+    let (_, filtered) = leaked_token(&root).await;
+    for (since, code) in [("2999-01-01T00:00:00Z", 1), ("1h", 0)] {
+        let done = incident(
+            &cluster,
+            &["revoke", "--accessor", &filtered, "--yes", "--since", since],
+        );
+        assert_eq!(done.status.code(), Some(code), "{done:?}");
+    }
+    root.get(&format!("sys/incident/open/{filtered}"))
+        .await
+        .expect(200);
+
     let (token, accessor) = leaked_token(&root).await;
     let policy = "path \"*\" { policy = \"sudo\" } path \"secret/*\" { policy = \"deny\" }";
     root.post("sys/policies/acl/responder", json!({ "policy": policy }))

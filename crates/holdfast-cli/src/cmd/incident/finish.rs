@@ -1,6 +1,7 @@
 //! Does what is left after a credential was revoked, and prints the result.
 
 use super::changes::Changes;
+use super::namespace_flag;
 use super::plan::{Plan, print_some};
 use crate::cli::EXIT_INCOMPLETE;
 use crate::failure::Failure;
@@ -38,7 +39,11 @@ impl Contained {
         let left = changes.left().await?;
         let by_hand = self.by_hand(&left);
         // A server up to 0.3.0 does not store that the plan is incomplete.
-        let complete = left.complete && self.plan.as_ref().is_none_or(|plan| plan.complete);
+        let complete = left.complete
+            && self
+                .plan
+                .as_ref()
+                .is_none_or(|plan| plan.complete && !plan.is_filtered);
         // A plan for a path can be made again at any time.
         if self.is_path() || complete && changes.failed.is_empty() && by_hand.is_empty() {
             session.call(Request::delete(&self.route)).await?;
@@ -63,14 +68,19 @@ impl Contained {
             self.print_by_hand(session, &left, by_hand)?;
         }
         failures(&changes.failed)?;
-        let text = match (complete, self.is_path()) {
+        let is_as_asked = self
+            .plan
+            .as_ref()
+            .is_some_and(|plan| plan.complete && plan.is_filtered);
+        let text = match (complete || is_as_asked, self.is_path()) {
             (true, _) => return Ok(()),
             (false, true) => {
                 "there are more leases than one run revokes; run the command again".to_owned()
             }
             (false, false) => format!(
-                "the credential is revoked, but it may have reached more than this incident tracks, so the incident stays open. Find what it has read with `holdfast incident report`, rotate that, and run `holdfast incident close {}`",
-                left.id
+                "the credential is revoked, but it may have reached more than this incident tracks, so the incident stays open. Find what it has read with `holdfast incident report`, rotate that, and run `holdfast incident close {}{}`",
+                left.id,
+                namespace_flag(session)
             ),
         };
         Err(Failure::new(EXIT_INCOMPLETE, text))
@@ -116,9 +126,10 @@ impl Contained {
             );
         }
         let text = format!(
-            "\nRotate manually: {}. Run the command again to see which are left. If you know that they are safe, run `holdfast incident close {}`.",
+            "\nRotate manually: {}. Run the command again to see which are left. If you know that they are safe, run `holdfast incident close {}{}`.",
             by_hand.len(),
-            left.id
+            left.id,
+            namespace_flag(session)
         );
         session.out.line(&text)?;
         let states: BTreeMap<&str, &str> = left

@@ -10,7 +10,7 @@ mod verify;
 
 use crate::failure::Failure;
 use crate::input;
-use crate::output::plain_text;
+use crate::output::{plain_text, quoted};
 use crate::session::Session;
 use clap::{Args, Subcommand};
 use holdfast_client::{CallError, Request, Secret};
@@ -30,7 +30,7 @@ pub(crate) enum Incident {
     Verify(verify::Verify),
     /// Print the public key that verifies incident reports and ceremony transcripts.
     Key,
-    /// List the open incidents.
+    /// List the open incidents of the namespace.
     List,
     /// Close an incident without completing its remaining steps.
     Close {
@@ -74,6 +74,14 @@ impl Incident {
     }
 }
 
+/// For the commands that the output suggests.
+fn namespace_flag(session: &Session) -> String {
+    match session.connection().namespace.as_str() {
+        "" => String::new(),
+        namespace => format!(" --namespace {}", quoted(namespace)),
+    }
+}
+
 /// The credential that leaked.
 #[derive(Args)]
 #[group(id = "leaked", multiple = false)]
@@ -101,7 +109,11 @@ impl Leaked {
         }
         let missing =
             || Failure::local("one of --entity, --accessor and --leaked-token is required");
-        let given = self.entity.as_deref().ok_or_else(missing)?;
+        let given = self
+            .entity
+            .as_deref()
+            .filter(|name| !name.is_empty())
+            .ok_or_else(missing)?;
         Ok(json!({ "entity": entity_id(session, given).await? }))
     }
 }

@@ -25,6 +25,8 @@ pub(super) struct Plan {
     pub(super) by_hand: Vec<ReadableSecret>,
     /// Whether it has all that must be revoked or rotated.
     pub(super) complete: bool,
+    /// Apart from that, `--since` has left secrets out.
+    pub(super) is_filtered: bool,
     /// What the plan does not cover.
     pub(super) notes: Vec<String>,
 }
@@ -43,6 +45,7 @@ impl Plan {
         let reach: IncidentReach = typed(REACH, &shown)?;
         let mut plan = Self {
             complete: reach.complete,
+            is_filtered: false,
             reach,
             shown,
             by_hand: Vec::new(),
@@ -56,7 +59,17 @@ impl Plan {
             let text = "What it has created for others stays valid: orphan tokens, secret IDs, wrapped responses, certificates. `holdfast incident report` lists its requests.";
             plan.notes.push(text.to_owned());
         }
-        if !plan.reach.complete {
+        if matches!(plan.reach.leak, Leak::Entity(_)) {
+            let text = "Its batch tokens cannot be revoked. They work again if you enable it before they expire.";
+            plan.notes.push(text.to_owned());
+        }
+        if let Some(mounts @ [_, ..]) = plan
+            .credential()
+            .and_then(|one| one.unknown_logins.as_deref())
+        {
+            let text = "It has no token left that shows its policies from:";
+            plan.notes.push(format!("{text} {}", mounts.join(", ")));
+        } else if !plan.reach.complete {
             let text =
                 "There are more tokens, leases, secrets or namespaces than this list can contain.";
             plan.notes.push(text.to_owned());
@@ -122,9 +135,14 @@ impl Plan {
                 None => break,
             }
         }
+        if self.by_hand.len() > INCIDENT_MANUAL_SECRETS_MAX {
+            self.complete = false;
+            self.notes.push(format!("An incident tracks {INCIDENT_MANUAL_SECRETS_MAX} of these secrets. Save the whole list first, with --dry-run --json."));
+        }
         if unread > 0 {
+            self.is_filtered = true;
             self.notes.push(format!(
-                "{unread} stored secrets are left out: no read since then is recorded. Reads of the last minutes may be missing."
+                "{unread} stored secrets are left out: no read since then is recorded. Reads of the last minutes may be missing, so the incident stays open."
             ));
         }
         if hidden > 0 {
@@ -148,7 +166,7 @@ impl Plan {
             "leases": self.reach.leases.iter().map(lease).collect::<Json>(),
             "by_hand": self.by_hand.iter().take(INCIDENT_MANUAL_SECRETS_MAX).map(|one| &*one.path).collect::<Json>(),
         });
-        if !self.complete || self.by_hand.len() > INCIDENT_MANUAL_SECRETS_MAX {
+        if !self.complete || self.is_filtered {
             body["complete"] = false.into();
         }
         if let Some(token) = fields.get("token") {
@@ -159,7 +177,7 @@ impl Plan {
 
     pub(super) fn json(&self) -> Json {
         let mut shown = self.shown.clone();
-        shown["complete"] = (self.complete && self.reach.complete).into();
+        shown["complete"] = (self.complete && !self.is_filtered && self.reach.complete).into();
         (shown["by_hand"], shown["notes"]) = (json!(self.by_hand), json!(self.notes));
         shown
     }
@@ -201,9 +219,6 @@ impl Plan {
         }
         if !self.complete {
             out.line("This plan is incomplete.")?;
-        }
-        if self.by_hand.len() > INCIDENT_MANUAL_SECRETS_MAX {
-            out.line("An incident tracks only a part of so many secrets. Save the list first, with --dry-run --json.")?;
         }
         Ok(())
     }

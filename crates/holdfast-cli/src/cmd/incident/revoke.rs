@@ -2,7 +2,7 @@
 
 use super::finish::Contained;
 use super::plan::{Plan, REACH, ask};
-use super::{Leaked, OPEN, parse_time};
+use super::{Leaked, OPEN, namespace_flag, parse_time};
 use crate::cmd::kv;
 use crate::failure::Failure;
 use crate::response::typed;
@@ -43,6 +43,9 @@ pub(crate) struct Revoke {
 
 impl Revoke {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
+        if self.since > parse_time("0s").ok() {
+            return Err(Failure::local("--since is in the future"));
+        }
         let fields = match &self.path {
             Some(path) => json!({ "path": kv::api_path(session, path).await }),
             None => self.leaked.fields(session).await?,
@@ -55,11 +58,17 @@ impl Revoke {
             }
             return self.resume(session, &reach, &fields).await;
         }
-        let plan = Plan::find(session, shown, &fields, self.since).await?;
+        let mut plan = Plan::find(session, shown, &fields, self.since).await?;
         let found = plan.reach.secrets.len() + plan.reach.leases.len() + plan.by_hand.len();
         if self.path.is_some() && found == 0 {
             let text = "there is no secret and no lease at this path";
             return Err(Failure::local(text));
+        }
+        let route = format!("{OPEN}/{}", reach.id);
+        // A dry run needs no rights on the incident.
+        if self.leaked.entity.is_some() && session.client.call(Request::get(&route)).await.is_ok() {
+            plan.notes.push(format!(
+"It has an open incident, whose secrets count as leaked again if you proceed. To see only what is left: `holdfast read {route}{}`", namespace_flag(session)));
         }
         if self.dry_run {
             if session.out.is_json() {
@@ -76,7 +85,6 @@ impl Revoke {
         }
         self.confirm()?;
         let start = Instant::now();
-        let route = format!("{OPEN}/{}", reach.id);
         plan.store(session, &route, &fields).await?;
         let tokens = contain(session, &reach, &fields).await?;
         let tokens = if self.path.is_some() {
@@ -154,7 +162,7 @@ async fn contain(session: &Session, reach: &LeakedTokens, fields: &Json) -> Resu
             let request = Request::post(&route, json!({ "disabled": true }));
             session.call(request).await?;
             session.out.done(&format!(
-                "Disabled the entity. After rotating its password or keys, re-enable it: `holdfast write {route} disabled=false`"
+                "Disabled the entity. After rotating its password or keys, re-enable it: `holdfast write {route} disabled=false{}`", namespace_flag(session)
             ))?;
         }
         count = revoke_tokens(session, reach).await?;

@@ -6,7 +6,7 @@
 use crate::features::capabilities::{filter_keys, full_path};
 use holdfast_access::{Acl, Capability, acl_of_caller};
 use holdfast_contract::{
-    Call, Context, MountEntry, Object, Operation, Refusal, Run, decode, mounts, normal_name,
+    Alias, Call, Context, MountEntry, Object, Operation, Refusal, Run, decode, mounts, normal_name,
     pattern, route_call,
 };
 use holdfast_types::CanonPath;
@@ -70,6 +70,38 @@ pub(super) fn holders(
         }
     }
     Ok(search.logins)
+}
+
+/// The policies that a login with this alias gets from the context's auth method. `None` unless the alias stands for one
+/// user or role that still exists.
+pub(crate) fn policies_of(
+    ctx: &mut Context<'_>,
+    alias: &Alias,
+) -> Result<Option<Vec<String>>, Refusal> {
+    let role = alias
+        .metadata
+        .get()
+        .iter()
+        .find(|(key, _)| key == "role_name");
+    let path = match (ctx.mount.kind.as_str(), role) {
+        ("userpass", _) => format!("users/{}", alias.name),
+        ("approle", Some((_, role))) => format!("role/{role}"),
+        _ => return Ok(None),
+    };
+    let entry = match call_route(ctx, &Acl::root(), Operation::Read, &path) {
+        Ok((entry, _)) if entry.contains_key("token_policies") => entry,
+        Err(why @ Refusal::Txn(_)) => return Err(why),
+        // An operator can give an alias any name.
+        _ => return Ok(None),
+    };
+    let default =
+        (entry.get("token_no_default_policy") != Some(&Json::Bool(true))).then_some("default");
+    Ok(Some(
+        texts(&entry, "token_policies")
+            .chain(default)
+            .map(normal_name)
+            .collect(),
+    ))
 }
 
 struct Search<'a> {

@@ -1,9 +1,10 @@
 //! The leaked credential, and what its policies allow.
 
+use crate::features::capabilities::logins;
 use holdfast_access::{Acl, TokenRecord, acl_with, tokens};
 use holdfast_barrier::{Bounded, Txn};
 use holdfast_contract::{
-    Context, Fields, MountEntry, Namespace, Refusal, Reply, mounts, namespaces,
+    Alias, Context, Fields, MountEntry, Namespace, Refusal, Reply, mounts, namespaces,
 };
 use holdfast_types::limits::PATH_BYTES_MAX;
 use holdfast_types::{CanonPath, NamespaceId};
@@ -64,6 +65,8 @@ pub(super) struct Credential {
     pub(super) name: String,
     /// The names with which the entity logs in.
     pub(super) logins: Vec<String>,
+    /// The auth methods from which it may have had other rights than those that are known.
+    pub(super) unknown_logins: Vec<String>,
     /// The entity is disabled.
     pub(super) disabled: bool,
     /// Its tokens and their descendants, by keyed hash.
@@ -172,6 +175,7 @@ fn of_token(ctx: &mut Context<'_>, key: String) -> Result<Selected, Refusal> {
         disabled: false,
         tokens,
         complete,
+        unknown_logins: Vec::new(),
         rights: Vec::new(),
         unlimited: false,
     };
@@ -210,10 +214,12 @@ fn of_entity(ctx: &mut Context<'_>, id: &str) -> Result<Selected, Refusal> {
         disabled,
         tokens,
         complete,
+        unknown_logins: Vec::new(),
         rights: Vec::new(),
         unlimited: false,
     };
     credential.add_rights(ctx, ctx.namespace, id, &[])?;
+    credential.add_logins(ctx, &identity.aliases)?;
     credential.find_rights(ctx)?;
     Ok(Selected::Credential(credential))
 }
@@ -238,6 +244,29 @@ impl Credential {
         for (namespace, entity, policies) in different.into_iter().take(RIGHTS_MAX) {
             self.add_rights(ctx, namespace, &entity, &policies)?;
         }
+        Ok(())
+    }
+
+    /// Adds what a login would grant, because expired tokens and batch tokens have no records.
+    fn add_logins(&mut self, ctx: &mut Context<'_>, aliases: &[Alias]) -> Result<(), Refusal> {
+        let id = self.id.clone();
+        for mount in mounts::committed_within(ctx.txn, ctx.namespace, "auth/")? {
+            let is_from_it = |record: &Arc<TokenRecord>| {
+                (record.issuer.as_ref())
+                    .map_or(mount.is_builtin(), |issuer| issuer.mount == mount.id)
+            };
+            for alias in aliases
+                .iter()
+                .filter(|one| one.mount_accessor == mount.accessor)
+            {
+                match logins::policies_of(&mut ctx.on_mount(&mount), alias)? {
+                    Some(policies) => self.add_rights(ctx, ctx.namespace, &id, &policies)?,
+                    None if self.tokens.values().any(is_from_it) => {}
+                    None => self.unknown_logins.push(mount.path.clone()),
+                }
+            }
+        }
+        self.complete &= self.unknown_logins.is_empty();
         Ok(())
     }
 

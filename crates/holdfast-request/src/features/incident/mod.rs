@@ -35,7 +35,7 @@ pub(crate) static ROUTES: &[Route] = &[
     .guard(Guard::Sudo),
     Route::new(
         "incident/open/{id*}",
-        "Shows the remediation status of a leaked credential, stores the plan, or closes the incident.",
+        "Shows the remediation status of a leaked credential, adds a plan, or closes the incident.",
         &[ID, TOKEN, SECRETS, LEASES, BY_HAND, COMPLETE, CONTAINED],
         &[
             Method::read(open::read),

@@ -103,30 +103,37 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
             let text = format!("there are {OPEN_MAX} open incidents; close some first");
             return Err(Refusal::Invalid(text));
         }
+        // The earlier plan may have what the credential no longer reaches.
+        let earlier = known.unwrap_or_default();
         let token = fields.text("token").filter(|token| !token.is_empty());
         let mut incident = Incident {
             token_key: token.map_or_else(String::new, |token| {
                 holdfast_access::tokens::key(ctx.txn, token)
             }),
             opened_ms: ctx.stamp_ms(),
-            truncated: fields.boolean("complete") == Some(false),
+            truncated: fields.boolean("complete") == Some(false)
+                || earlier.truncated && earlier.contained_ms > 0,
             ..Incident::default()
         };
         let mut left = PATHS_BYTES_MAX;
-        let mut take = |field: &str, limit: usize| {
-            let given = fields.texts(field).unwrap_or_default();
+        let mut take = |field: &str, earlier: &[String], limit: usize| {
+            let mut seen = BTreeSet::new();
+            let given = earlier
+                .iter()
+                .chain(fields.texts(field).unwrap_or_default());
+            let given: Vec<&String> = given.filter(|path| seen.insert(*path)).collect();
             let fits = |path: &&String| {
                 left = left.saturating_sub(path.len());
                 left > 0
             };
-            let taken = given.iter().take(limit).take_while(fits);
+            let taken = given.iter().copied().take(limit).take_while(fits);
             let taken: Vec<String> = taken.cloned().collect();
             incident.truncated |= taken.len() < given.len();
             taken
         };
-        let secrets = take("secrets", SECRETS_MAX);
-        let leases = take("leases", LEASES_MAX);
-        let by_hand = take("by_hand", INCIDENT_MANUAL_SECRETS_MAX);
+        let secrets = take("secrets", &earlier.secrets, SECRETS_MAX);
+        let leases = take("leases", &earlier.leases, LEASES_MAX);
+        let by_hand = take("by_hand", &earlier.by_hand, INCIDENT_MANUAL_SECRETS_MAX);
         Incident {
             secrets,
             leases,

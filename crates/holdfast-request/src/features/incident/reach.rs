@@ -81,6 +81,7 @@ fn of_credential(ctx: &mut Context<'_>, credential: &Credential) -> Result<Reply
     });
     let leaked = LeakedCredential {
         logins: credential.logins.clone(),
+        unknown_logins: Some(credential.unknown_logins.clone()),
         calls,
         unlimited: credential.unlimited,
     };

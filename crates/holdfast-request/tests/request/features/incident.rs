@@ -201,3 +201,72 @@ async fn only_new_values_count_as_the_rotation_of_a_leaked_secret() {
         assert_eq!(left[1]["path"], "db/static-creds/gone");
     }
 }
+
+#[tokio::test]
+async fn entity_without_stored_tokens_has_the_rights_of_its_login() {
+    let cluster = TestCluster::open().await;
+    cluster.post("kv/app", json!({ "k": 1 })).await;
+    cluster
+        .policy(
+            &cluster.node,
+            "app",
+            "path \"kv/app\" { policy = \"read\" }",
+        )
+        .await;
+    let mut body = json!({
+        "password": "a", "role_id": "r", "bind_secret_id": false,
+        "token_policies": "App", "token_type": "batch",
+    });
+    for (kind, role, login) in [
+        ("userpass", "users/a", "login/a"),
+        ("approle", "role/a", "login"),
+    ] {
+        cluster
+            .post(&format!("sys/auth/{kind}"), json!({ "type": kind }))
+            .await;
+        let [role, login] = [role, login].map(|path| format!("auth/{kind}/{path}"));
+        if kind == "approle" {
+            body["token_bound_cidrs"] = "0.0.0.0/0".into();
+        }
+        cluster.post(&role, body.clone()).await;
+        let auth = cluster
+            .node
+            .post("", &login, body.clone())
+            .await
+            .auth
+            .unwrap();
+        let leaked = json!({ "entity": auth.entity_id });
+        let plan = ask(&cluster, "stored", leaked.clone()).await;
+        assert!(
+            plan["secrets"][0]["path"] == "kv/app" && plan["complete"] == true,
+            "{plan:?}"
+        );
+        expect_ok(cluster.delete(&role).await);
+        let plan = ask(&cluster, "reach", leaked).await;
+        assert_eq!(plan["unknown_logins"], json!([format!("auth/{kind}/")]));
+        assert_eq!(plan["complete"], false);
+    }
+}
+
+#[tokio::test]
+async fn second_plan_adds_to_the_first() {
+    let cluster = TestCluster::open().await;
+    cluster.set_time_ms(60_000).await;
+    let open = "sys/incident/open/x";
+    cluster
+        .post(
+            open,
+            json!({ "by_hand": ["kv/a", "kv/b"], "complete": false }),
+        )
+        .await;
+    cluster.post(open, json!({ "contained": true })).await;
+    cluster
+        .post(open, json!({ "by_hand": ["kv/b", "kv/c"] }))
+        .await;
+    let left = cluster.data(open).await;
+    assert_eq!(
+        [0, 1, 2].map(|at| &left["by_hand"][at]["path"]),
+        ["kv/a", "kv/b", "kv/c"]
+    );
+    assert_eq!(left["complete"], false);
+}
