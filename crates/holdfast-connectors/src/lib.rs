@@ -28,6 +28,7 @@ pub mod outbound;
 pub mod rabbitmq;
 pub mod seal;
 pub mod secret_store;
+pub mod statement_text;
 pub mod tcp;
 mod tls;
 pub mod workspace;

@@ -18,7 +18,6 @@ mod redis;
 mod statement;
 
 pub use mysql_revocation::named_hosts;
-pub use statement::has_unknown_placeholder;
 
 use crate::outbound;
 use crate::tls::Verify;

@@ -1,8 +1,8 @@
-//! Decodes and splits statements, and inserts values into them. Each value is escaped for its place: within quotes, or as a bare word.
+//! Splits statements, and inserts values into them. Each value is escaped for its place: within quotes, or as a bare word.
 
 use super::Error;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+pub(super) use crate::statement_text::decode;
+use crate::statement_text::placeholder;
 use zeroize::Zeroizing;
 
 /// Maximum size of a database statement in bytes, after its placeholders are replaced.
@@ -46,18 +46,6 @@ enum Place {
     Quoted { by: char, backslash: bool },
     LineComment,
     Comment { depth: u32 },
-}
-
-/// The statements in a role's list. As in Vault, an entry can be a JSON array of statements, and it
-/// can be in base64.
-pub(super) fn decode(written: &[String]) -> Vec<String> {
-    let decoded = written.iter().flat_map(|entry| {
-        let bytes = STANDARD.decode(entry.trim().replace(['\r', '\n'], "")).ok();
-        let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
-        let text = text.unwrap_or_else(|| entry.clone());
-        serde_json::from_str::<Vec<String>>(&text).unwrap_or_else(|_| vec![text])
-    });
-    decoded.filter(|text| !text.trim().is_empty()).collect()
 }
 
 /// What is sent to the server at once.
@@ -121,25 +109,6 @@ fn split_entry(entry: &str, dialect: Dialect) -> Vec<Statement> {
         }];
     }
     statements
-}
-
-/// The word in `{{word}}` at the start of a text, and what follows. Other braces, as in the array `{{1,2},{3,4}}`, are text.
-/// An unknown word is not: `{{pasword}}` must never become a password.
-fn placeholder(text: &str) -> Option<(&str, &str)> {
-    let inner = text.strip_prefix("{{")?;
-    let (name, after) = inner.split_at(inner.find(['{', '}', ',', '"', '\''])?);
-    let is_word = name.contains(char::is_alphabetic);
-    Some((name.trim(), after.strip_prefix("}}").filter(|_| is_word)?))
-}
-
-/// Whether one of a role's statements has a placeholder for which there is no value.
-#[must_use]
-pub fn has_unknown_placeholder(written: &[String]) -> bool {
-    decode(written).iter().any(|text| {
-        (text.match_indices('{'))
-            .filter_map(|(at, _)| placeholder(&text[at..]))
-            .any(|(name, _)| !["name", "username", "password", "expiration"].contains(&name))
-    })
 }
 
 /// Replaces `{{name}}`, `{{username}}`, `{{password}}` and `{{expiration}}`, except in comments.

@@ -5,7 +5,7 @@ use crate::failure::Failure;
 use crate::output::plain_text;
 use holdfast_access::create_update::{MountedRoutes, SwitchedRoute};
 use holdfast_access::{Acl, Policy, Rule, parse_policy};
-use holdfast_connectors::database::has_unknown_placeholder;
+use holdfast_connectors::statement_text::has_unknown_placeholder;
 use holdfast_contract::pattern::matches;
 use holdfast_migrate::{Item, Remark};
 use holdfast_types::CanonPath;
