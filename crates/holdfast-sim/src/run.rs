@@ -269,7 +269,7 @@ async fn simulate(seed: u64, options: Options) -> Outcome {
         && verdicts.iter().all(|verdict| verdict.ruling == Ruling::Ok)
     {
         match check_recovered(&cluster).await {
-            Ok(has_stopped) => exercised.extend([("safe-stop", u64::from(has_stopped))]),
+            Ok(counts) => exercised.extend(counts),
             Err((checker, what)) => invariants.report(&trace, checker, what),
         }
     }
@@ -293,14 +293,20 @@ async fn simulate(seed: u64, options: Options) -> Outcome {
     }
 }
 
-/// The checks that disturb the cluster. An error has the name of its checker.
-async fn check_recovered(cluster: &Cluster) -> Result<bool, (&'static str, String)> {
+/// The checks that disturb the cluster. Returns the counts that they can have raised. An error has the name of its checker.
+async fn check_recovered(
+    cluster: &Cluster,
+) -> Result<BTreeMap<&'static str, u64>, (&'static str, String)> {
     unsealing::check(cluster)
         .await
         .map_err(|what| ("unsealing", what))?;
-    can_stop::check(cluster)
+    let has_stopped = can_stop::check(cluster)
         .await
-        .map_err(|what| ("can-stop", what))
+        .map_err(|what| ("can-stop", what))?;
+    let mut counts = cluster.operator.counts();
+    counts.retain(|_, count| *count > 0);
+    counts.insert("safe-stop", has_stopped.into());
+    Ok(counts)
 }
 
 /// Operations that must succeed in some run of a sweep.
