@@ -7,9 +7,20 @@ mod cluster;
 mod incidents;
 mod nodes;
 
-pub use cluster::*;
-pub use incidents::*;
-pub use nodes::*;
+pub use cluster::{
+    AffectedRule, AuditDevice, CeremonyOverview, CreateUpdateStatus, CustodyCounts, FailingLeases,
+    HolderCustody, HolderRoster, MigrationStatus, ParkedJob, ParkedJobs, PathAccess,
+    RehearsalResult, Rehearsals, ScheduleConfig, ScheduleStatus, SnapshotProbe, SwitchEffect,
+    SwitchedRoute, TokenWithAccess, UnrevokedLeases,
+};
+pub use incidents::{
+    INCIDENT_MANUAL_SECRETS_MAX, IncidentReach, Leak, LeakedCredential, LeakedLease, LeakedToken,
+    LeakedTokens, ManualRotation, OpenIncident, ReadableSecret, RotatedSecret, StoredSecretsPage,
+};
+pub use nodes::{
+    AnsweringNode, AutoSeal, AutoSealState, AutoSeals, DiskLevel, HaMember, HaStatus, MemberView,
+    NodeHealth, SealSummary,
+};
 
 use serde::Serialize;
 use serde_json::{Value as Json, json};
