@@ -68,7 +68,9 @@ impl Revoke {
         // A dry run needs no rights on the incident.
         if self.leaked.entity.is_some() && session.client.call(Request::get(&route)).await.is_ok() {
             plan.notes.push(format!(
-"It has an open incident, whose secrets count as leaked again if you proceed. To see only what is left: `holdfast read {route}{}`", namespace_flag(session)));
+                "It has an open incident, whose secrets count as leaked again if you proceed. To see only what is left: `holdfast read {route}{}`",
+                namespace_flag(session)
+            ));
         }
         if self.dry_run {
             if session.out.is_json() {
@@ -162,7 +164,8 @@ async fn contain(session: &Session, reach: &LeakedTokens, fields: &Json) -> Resu
             let request = Request::post(&route, json!({ "disabled": true }));
             session.call(request).await?;
             session.out.done(&format!(
-                "Disabled the entity. After rotating its password or keys, re-enable it: `holdfast write {route} disabled=false{}`", namespace_flag(session)
+                "Disabled the entity. After rotating its password or keys, re-enable it: `holdfast write {route} disabled=false{}`",
+                namespace_flag(session)
             ))?;
         }
         count = revoke_tokens(session, reach).await?;

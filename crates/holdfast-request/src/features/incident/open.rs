@@ -111,8 +111,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
                 holdfast_access::tokens::key(ctx.txn, token)
             }),
             opened_ms: ctx.stamp_ms(),
-            truncated: fields.boolean("complete") == Some(false)
-                || earlier.truncated && earlier.contained_ms > 0,
+            truncated: fields.boolean("complete") == Some(false) || earlier.truncated,
             ..Incident::default()
         };
         let mut left = PATHS_BYTES_MAX;

@@ -260,6 +260,8 @@ async fn second_plan_adds_to_the_first() {
         )
         .await;
     cluster.post(open, json!({ "contained": true })).await;
+    // A run that is interrupted before the revocation.
+    cluster.post(open, json!({ "by_hand": [] })).await;
     cluster
         .post(open, json!({ "by_hand": ["kv/b", "kv/c"] }))
         .await;
