@@ -11,13 +11,13 @@ const LAYERS: [&str; 8] = [
     "connectors recipients memory keys totp types",
     // These work without the server, and all others can use them.
     "ui kubernetes agent client",
-    "cloud hcl os proto readiness report sanitize scan template text wire workload",
-    "check",
+    "cloud hcl os proto readiness sanitize scan template text wire workload",
+    "report check",
 ];
 /// The client must not link RocksDB or openraft, although these crates are below it.
 const NOT_FOR_CLI: [&str; 2] = ["consensus", "store"];
 /// Tests and tools, with the crates that each can use. The chaos harness also reads the databases of stopped nodes.
-const TOOLS: [(&str, &str); 12] = [
+const TOOLS: [(&str, &str); 11] = [
     ("benches", "client proto tests"),
     (
         "chaos",
@@ -27,7 +27,6 @@ const TOOLS: [(&str, &str); 12] = [
     ("doubles", ""),
     ("features", "audit databases doubles machine sim transport"),
     ("ports", ""),
-    ("report", "check"),
     ("shim", "shim-layout"),
     ("shim-layout", ""),
     ("skip", ""),

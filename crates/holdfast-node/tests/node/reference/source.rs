@@ -15,8 +15,7 @@ pub(crate) struct Module {
 
 /// Adds a crate, and the crates of this repository that it links.
 pub(crate) fn linked(name: &str, found: &mut BTreeSet<String>) {
-    // The report's crate is in `chaos/`, and only lays out pages.
-    if name.starts_with("holdfast") && name != "holdfast-report" && found.insert(name.to_owned()) {
+    if name.starts_with("holdfast") && found.insert(name.to_owned()) {
         let manifest = std::fs::read_to_string(format!("../{name}/Cargo.toml")).unwrap();
         let manifest: toml::Table = manifest.parse().unwrap();
         let table = manifest.get("dependencies").and_then(toml::Value::as_table);
