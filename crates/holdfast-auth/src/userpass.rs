@@ -7,7 +7,7 @@ use crate::fields::{CustomMetadata, LOGIN_FIELDS, public, update_settings};
 use crate::password::{Hash, PASSWORD_BYTES_MAX, Verify, bcrypt_fault};
 use crate::requests::{display_name, names_below};
 use crate::written::Written;
-use holdfast_barrier::{Appended, FormatGate, Name, Stored};
+use holdfast_barrier::{Appended, FormatGate, HmacPurpose, Name, Stored};
 use holdfast_contract::{
     Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login, Method, Object, Refusal,
     Reply, Route, TOKEN_POLICIES, TokenSettings, join,
@@ -246,8 +246,9 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 /// Changes with the password. Reveals nothing about it.
 fn password_id(ctx: &Context<'_>, user: &User) -> String {
-    let message = [b"userpass\0", user.hash.as_bytes()].concat();
-    let id = ctx.txn.token_hmac(&message);
+    let id = ctx
+        .txn
+        .hmac(HmacPurpose::USERPASS_PASSWORD, &[user.hash.as_bytes()]);
     id.iter()
         .take(12)
         .map(|byte| format!("{byte:02x}"))

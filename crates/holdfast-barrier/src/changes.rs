@@ -6,6 +6,7 @@
 //! - if any transaction after the requested index may be missing, the answer is `None`.
 
 use crate::barrier::{Barrier, BeginError};
+use crate::hmac::HmacPurpose;
 use crate::keys::{decrypt_segments, segments_start};
 use crate::name::Name;
 use crate::restored::Restored;
@@ -202,8 +203,7 @@ impl Txn {
     pub fn history(&self) -> Result<u32, TxnError> {
         let recovery = self.view.get(&SystemKey::Recovery.to_bytes())?;
         let recovered_at = recovery.map_or(0, |row| row.written_at);
-        let message = [&b"history\0"[..], &recovered_at.to_be_bytes()].concat();
-        let [a, b, c, d, ..] = self.token_hmac(&message);
+        let [a, b, c, d, ..] = self.hmac(HmacPurpose::HISTORY, &[&recovered_at.to_be_bytes()]);
         Ok(u32::from_be_bytes([a, b, c, d]))
     }
 }

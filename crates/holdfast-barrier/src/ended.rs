@@ -14,6 +14,7 @@
 //! - A new cluster that is made from a snapshot does not know what was destroyed after it. Operators can then end all
 //!   credentials from before the restore.
 
+use crate::hmac::HmacPurpose;
 use crate::restored::RestoreId;
 use crate::txn::{Txn, TxnError};
 use holdfast_machine::{Delete, SystemKey, Write};
@@ -34,7 +35,7 @@ fn decode(value: &[u8]) -> Option<(u64, u64)> {
 
 impl Txn {
     fn ended_key(&self, credential: &str) -> SystemKey {
-        let digest = self.lasting_hmac(&[b"ended\0", credential.as_bytes()].concat());
+        let digest = self.hmac(HmacPurpose::ENDED_CREDENTIAL, &[credential.as_bytes()]);
         let mut hash = [0; 16];
         hash.copy_from_slice(&digest[..16]);
         SystemKey::Ended(hash)
@@ -127,7 +128,10 @@ impl Txn {
         let all_ended_at = self.view.written_at(&SystemKey::EndedBefore.to_bytes())?;
         let prefix = SystemKey::ended_prefix();
         let has_any = all_ended_at > 0 || !self.view.scan_keys(&prefix, &prefix, 1)?.is_empty();
-        Ok(has_any.then(|| self.token_hmac(format!("denials\0{all_ended_at}").as_bytes())))
+        Ok(
+            has_any
+                .then(|| self.hmac(HmacPurpose::DENIALS, &[all_ended_at.to_string().as_bytes()])),
+        )
     }
 
     /// Ends all credentials from before the last restore. Returns false if no snapshot was restored.

@@ -10,7 +10,6 @@ use crate::open::OpenKeys;
 use crate::txn::{STAMP_AHEAD_MS_MAX, Txn};
 use holdfast_machine::{StorageFault, SystemKey, View};
 use serde::{Deserialize, Serialize};
-use zeroize::Zeroizing;
 
 const VERSION: u8 = 1;
 
@@ -110,22 +109,6 @@ impl OpenKeys {
 }
 
 impl Txn {
-    /// HMAC-SHA-256 under the cluster's token key, for what clients get and nobody stores in clear: tokens, codes, nonces.
-    /// It changes when a snapshot is restored, so all of them end.
-    #[must_use]
-    pub fn token_hmac(&self, message: &[u8]) -> [u8; 32] {
-        match self.keys.restore_salt() {
-            [] => self.lasting_hmac(message),
-            salt => self.lasting_hmac(&Zeroizing::new([salt, message].concat())),
-        }
-    }
-
-    /// The same for credentials that operators manage. It does not change when a snapshot is restored.
-    #[must_use]
-    pub fn lasting_hmac(&self, message: &[u8]) -> [u8; 32] {
-        self.keys.keyring.token_hmac(message)
-    }
-
     /// The ID of the last restore, which a new credential stores as `after_restore`.
     #[must_use]
     pub fn restore_id(&self) -> RestoreId {

@@ -95,7 +95,7 @@ fn golden_key_ring() {
             .unwrap()
             .expose(),
     );
-    golden("token-hmac.hex", &ring.token_hmac(b"hvs.token"));
+    golden("token-hmac.hex", &ring.token_hmac(&[b"hvs."], &[b"token"]));
 }
 
 #[test]

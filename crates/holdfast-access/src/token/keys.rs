@@ -5,17 +5,15 @@
 
 use super::imported::spelling;
 use super::record::{AccessorRecord, TokenRecord};
-use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
+use holdfast_barrier::{HmacPurpose, Name, ScanGuard, Txn, TxnError};
 use holdfast_contract::mounts::CUBBYHOLE;
 use holdfast_types::{Class, MountId, NamespaceId};
 use std::sync::Arc;
-use zeroize::Zeroizing;
 
 /// The keyed hash of a token, hexadecimal. The token itself is never stored.
 #[must_use]
 pub(crate) fn token_key(txn: &Txn, token: &str) -> String {
-    let message = Zeroizing::new([b"token\0", token.as_bytes()].concat());
-    hex::encode(txn.token_hmac(&message))
+    hex::encode(txn.hmac(HmacPurpose::TOKEN, &[token.as_bytes()]))
 }
 
 /// The keyed hash under which a token is stored. All spellings of an imported token have that of its short form.

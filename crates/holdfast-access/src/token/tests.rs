@@ -3,7 +3,7 @@
 use super::keys::cubbyhole_name;
 use super::*;
 use crate::fixture::{NS, ROOT, TestNode, evaluate, expire_due};
-use holdfast_barrier::{CommitError, Txn};
+use holdfast_barrier::{CommitError, HmacPurpose, Txn};
 use holdfast_contract::Operation::Write;
 use holdfast_lease::{Expiring, schedule};
 use holdfast_types::limits::{REVOKED_AT_ONCE_MAX, REVOKED_SECRETS_AT_ONCE_MAX, TOKEN_DEPTH_MAX};
@@ -96,9 +96,8 @@ fn token_keys_are_keyed_hashes() {
     assert!(key.len() == 64 && key != token_key(&txn, ROOT) && key == token_key(&txn, &token));
     // The hash input has a prefix for domain separation.
     assert_ne!(
-        txn.token_hmac(token.as_bytes()).to_vec(),
-        txn.token_hmac(&[b"token\0", token.as_bytes()].concat())
-            .to_vec()
+        txn.hmac(HmacPurpose::WRAPPING_JWT, &[token.as_bytes()]),
+        txn.hmac(HmacPurpose::TOKEN, &[token.as_bytes()])
     );
 }
 

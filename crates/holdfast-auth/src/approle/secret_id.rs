@@ -5,7 +5,7 @@ use super::role::{self, Role};
 use crate::requests::names_below;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_barrier::{Appended, FormatGate, Name, RestoreId, Stored, TxnError};
+use holdfast_barrier::{Appended, FormatGate, HmacPurpose, Name, RestoreId, Stored, TxnError};
 use holdfast_contract::{
     Call, Context, Refusal, Reply, check_networks, contains_networks, value_of,
 };
@@ -73,13 +73,8 @@ pub(super) fn accessor(
 
 /// The accessor of a secret ID that was not imported: a keyed hash, in the form of a UUID.
 pub(super) fn own_accessor(ctx: &Context<'_>, role_key: &str, secret_id: &str) -> String {
-    let parts = [
-        b"approle\0",
-        role_key.as_bytes(),
-        b"\0",
-        secret_id.as_bytes(),
-    ];
-    let digest = ctx.txn.lasting_hmac(&Zeroizing::new(parts.concat()));
+    let parts = [role_key.as_bytes(), b"\0", secret_id.as_bytes()];
+    let digest = ctx.txn.hmac(HmacPurpose::APPROLE_SECRET_ID, &parts);
     let mut start = [0; 16];
     start.copy_from_slice(&digest[..16]);
     holdfast_types::hyphenated(start)

@@ -5,6 +5,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use holdfast_barrier::HmacPurpose;
 use holdfast_contract::Context;
 use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
@@ -62,15 +63,10 @@ impl Code {
 
 fn proof(ctx: &Context<'_>, id: &[u8; PART], name: &str) -> [u8; PART] {
     let mount = ctx.mount.id.to_string();
-    let message = [
-        b"device code\0",
-        mount.as_bytes(),
-        b"\0",
-        &id[..],
-        name.as_bytes(),
-    ]
-    .concat();
-    let hash = ctx.txn.token_hmac(&message);
+    let hash = ctx.txn.hmac(
+        HmacPurpose::DEVICE_CODE,
+        &[mount.as_bytes(), b"\0", id, name.as_bytes()],
+    );
     let mut proof = [0; PART];
     proof.copy_from_slice(&hash[..PART]);
     proof

@@ -21,7 +21,7 @@ use crate::fields::{flag, text};
 use crate::requests::log_refused;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use holdfast_barrier::{Name, ScanGuard, Stored};
+use holdfast_barrier::{HmacPurpose, Name, ScanGuard, Stored};
 use holdfast_connectors::jwt::Claims;
 use holdfast_connectors::oidc::{Grant, Granted, Provider};
 use holdfast_contract::{
@@ -151,8 +151,8 @@ impl Stored for Used {
 
 /// A keyed hash that only this mount can compute.
 fn keyed(ctx: &Context<'_>, purpose: &[u8; 8], text: &[u8]) -> [u8; 32] {
-    let message = [&b"oidc:"[..], purpose, &ctx.mount.id.0[..], text].concat();
-    ctx.txn.token_hmac(&message)
+    ctx.txn
+        .hmac(HmacPurpose::OIDC_LOGIN, &[purpose, &ctx.mount.id.0, text])
 }
 
 impl Attempt {

@@ -2,7 +2,8 @@
 
 use holdfast_barrier::snapshot::{Keep, RestoreError, Restorer, Snapshot, SnapshotError, unpacked};
 use holdfast_barrier::{
-    Barrier, BeginError, Freshness, InitError, InitOptions, Name, SystemEnvironment, Txn,
+    Barrier, BeginError, Freshness, HmacPurpose, InitError, InitOptions, Name, SystemEnvironment,
+    Txn,
 };
 use holdfast_machine::Replica;
 use holdfast_machine::testing::MemoryReplica;
@@ -120,7 +121,8 @@ async fn restore_brings_back_the_state_but_no_tokens() {
     node.put("a", "old").await;
     node.put("large", &large("1")).await;
     let before = node.begin().await;
-    let (token, lasting) = (before.token_hmac(b"x"), before.lasting_hmac(b"x"));
+    let token = before.hmac(HmacPurpose::TOKEN, &[b"x"]);
+    let lasting = before.hmac(HmacPurpose::APPROLE_SECRET_ID, &[b"x"]);
     let batch = before.encrypt_for_client(b"x").unwrap();
     drop(before);
     let file = node.save();
@@ -134,8 +136,8 @@ async fn restore_brings_back_the_state_but_no_tokens() {
     assert_eq!(node.get("large").await.unwrap(), large("1"));
     assert_eq!(node.get("b").await, None);
     let after = node.begin().await;
-    assert_ne!(after.token_hmac(b"x"), token);
-    assert_eq!(after.lasting_hmac(b"x"), lasting);
+    assert_ne!(after.hmac(HmacPurpose::TOKEN, &[b"x"]), token);
+    assert_eq!(after.hmac(HmacPurpose::APPROLE_SECRET_ID, &[b"x"]), lasting);
     assert!(after.decrypt_from_client(&batch).is_none());
     let batch = after.encrypt_for_client(b"x").unwrap();
     assert_eq!(after.decrypt_from_client(&batch).unwrap().as_slice(), b"x");

@@ -201,13 +201,15 @@ impl Keyring {
         root.expect("a ring has the root namespace")
     }
 
-    /// HMAC-SHA-256 with the newest token key.
+    /// HMAC-SHA-256 of the concatenated prefix and parts, with the newest token key.
     #[must_use]
-    pub fn token_hmac(&self, message: &[u8]) -> [u8; 32] {
+    pub fn token_hmac(&self, prefix: &[&[u8]], parts: &[&[u8]]) -> [u8; 32] {
         let newest = self.parts.token.last().expect("a ring has a token key");
         let mut mac =
             Hmac::<Sha256>::new_from_slice(newest.key.expose()).expect("HMAC takes any key");
-        mac.update(message);
+        for part in prefix.iter().chain(parts) {
+            mac.update(part);
+        }
         mac.finalize().into_bytes().into()
     }
 

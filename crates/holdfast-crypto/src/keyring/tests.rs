@@ -57,7 +57,7 @@ fn unknown_term_is_refused() {
 fn old_term_decrypts_until_retired() {
     let mut ring = ring();
     let before = ring.record_key(1, NamespaceId::ROOT, None).unwrap();
-    let token = ring.token_hmac(b"token");
+    let token = ring.token_hmac(&[], &[b"token"]);
     assert_eq!(ring.rotate(&mut TestRng::new(3), 2000), Ok(2));
     assert_eq!(ring.active_term(), 2);
     let created = ring.terms().last().map(|term| term.created_ms);
@@ -67,7 +67,7 @@ fn old_term_decrypts_until_retired() {
         &before
     ));
     assert_eq!(
-        ring.token_hmac(b"token"),
+        ring.token_hmac(&[], &[b"token"]),
         token,
         "a rotation does not change the token key"
     );

@@ -10,7 +10,7 @@ use crate::input::{public, text};
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use holdfast_barrier::{Name, ScanGuard, Stored};
+use holdfast_barrier::{HmacPurpose, Name, ScanGuard, Stored};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Guard, Identity, Method, Object, Refusal, Reply, Route,
 };
@@ -260,7 +260,9 @@ fn new_code(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         // The code's hash authenticates this third part, which becomes `auth_time`.
         given = format!("{given}.{}", record.created_ms / 1000);
     }
-    code.hash = ctx.txn.token_hmac(given.as_bytes());
+    code.hash = ctx
+        .txn
+        .hmac(HmacPurpose::OIDC_PROVIDER_CODE, &[given.as_bytes()]);
     code.expires_ms = ctx.now_ms().saturating_add(CODE_MS);
     let name = codes_name(ctx, &client.id).with(identity.id.clone());
     let known = ctx.txn.load::<Codes>(&name)?;
@@ -436,7 +438,9 @@ fn take_code(ctx: &mut Context<'_>, client: &Client, given: &str) -> Result<Opti
     let Some(known) = ctx.txn.load::<Codes>(&name)? else {
         return Ok(None);
     };
-    let hash = ctx.txn.token_hmac(given.as_bytes());
+    let hash = ctx
+        .txn
+        .hmac(HmacPurpose::OIDC_PROVIDER_CODE, &[given.as_bytes()]);
     let same = |code: &Code| bool::from(code.hash.ct_eq(&hash));
     let Some(at) = known.0.iter().position(same) else {
         return Ok(None);

@@ -7,7 +7,7 @@
 
 use super::members::check_tls_names;
 use crate::base::{Base, create_update};
-use holdfast_barrier::{FormatGate, Name, Stored, Txn, TxnError};
+use holdfast_barrier::{FormatGate, HmacPurpose, Name, Stored, Txn, TxnError};
 use holdfast_connectors::outbound::Network;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Guard, Method, Refusal, Reply, Route, mounts,
@@ -229,7 +229,7 @@ fn name() -> Name {
 }
 
 fn era(txn: &Txn) -> [u8; 32] {
-    txn.token_hmac(b"cluster settings")
+    txn.hmac(HmacPurpose::CLUSTER_SETTINGS, &[])
 }
 
 /// `None` from a restore until a node has put its copy back.

@@ -15,7 +15,7 @@
 use crate::base::index;
 use crate::base::request::Request;
 use crate::seal::keyring;
-use holdfast_barrier::{Barrier, CommitError, Txn};
+use holdfast_barrier::{Barrier, CommitError, HmacPurpose, Txn};
 use holdfast_contract::{Class, Events, InlineAuth, Kind, Refusal, Reply};
 use holdfast_machine::Outcome;
 use holdfast_types::TxnId;
@@ -84,14 +84,14 @@ impl Idempotent {
         let token = request.token.as_deref().ok_or(Refusal::Denied)?;
         let operation = format!("{:?}", request.operation);
         let (namespace, path) = (request.given_namespace(), request.path.as_str());
-        let mut message = b"once\0".to_vec();
+        let mut message = Zeroizing::new(Vec::new());
         for part in [token, key, &operation, namespace, path, &body] {
             message.extend_from_slice(&(part.len() as u64).to_be_bytes());
             message.extend_from_slice(part.as_bytes());
         }
         Ok(Self {
             seen,
-            request: txn.token_hmac(&Zeroizing::new(message)),
+            request: txn.hmac(HmacPurpose::IDEMPOTENT_REQUEST, &[&message]),
             events,
         })
     }
@@ -102,9 +102,9 @@ impl Idempotent {
     }
 
     fn id(&self, txn: &Txn, number: u32) -> TxnId {
-        let message = [&self.request[..], &number.to_be_bytes()].concat();
+        let parts = [&self.request[..], &number.to_be_bytes()];
         let mut random = [0; 8];
-        random.copy_from_slice(&txn.token_hmac(&message)[..8]);
+        random.copy_from_slice(&txn.hmac(HmacPurpose::IDEMPOTENT_ATTEMPT, &parts)[..8]);
         TxnId::new(self.seen, random)
     }
 

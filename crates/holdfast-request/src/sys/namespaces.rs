@@ -4,7 +4,7 @@ use crate::background::removal;
 use crate::base::bootstrap;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use holdfast_barrier::ScanGuard;
+use holdfast_barrier::{HmacPurpose, ScanGuard};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Guard, Method, Namespace, Operation, Refusal, Reply, Route,
     mounts, namespaces,
@@ -259,8 +259,10 @@ fn locked_target(ctx: &mut Context<'_>, call: &Call) -> Result<Arc<Namespace>, R
 
 /// The stored form of an unlock key.
 fn lock_hash(ctx: &Context<'_>, key: &str) -> String {
-    let message = [b"unlock\0", key.as_bytes()].concat();
-    URL_SAFE_NO_PAD.encode(ctx.txn.lasting_hmac(&message))
+    URL_SAFE_NO_PAD.encode(
+        ctx.txn
+            .hmac(HmacPurpose::NAMESPACE_UNLOCK, &[key.as_bytes()]),
+    )
 }
 
 fn lock(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

@@ -6,6 +6,7 @@ use super::{Directory, limits};
 use data_encoding::BASE64URL_NOPAD;
 use der::Encode;
 use der::asn1::{Any, BitString, ObjectIdentifier};
+use holdfast_barrier::HmacPurpose;
 use holdfast_contract::{Call, Context, Object};
 use holdfast_keys::der::{ecdsa_to_asn1, write_integers};
 use holdfast_keys::{Hash, KeyType, PublicKey, RsaPadding, Scheme};
@@ -17,8 +18,6 @@ use x509_cert::{AlgorithmIdentifier, SubjectPublicKeyInfo};
 const NONCE_MS: u64 = 3_600_000;
 /// Maximum size of the protected header and payload of an ACME request together in bytes.
 const PART_BYTES_MAX: usize = 64 * 1024;
-/// Separates the keyed hashes of nonces from others under the same key.
-const NONCE_DOMAIN: &[u8] = b"pki acme nonce\0";
 
 const RSA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.1");
 const EC: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.2.1");
@@ -235,7 +234,7 @@ fn nonce_hash(ctx: &Context<'_>, start: &[u8]) -> [u8; 16] {
     let mount = ctx.mount.id.to_string();
     let hash = ctx
         .txn
-        .token_hmac(&[NONCE_DOMAIN, mount.as_bytes(), start].concat());
+        .hmac(HmacPurpose::ACME_NONCE, &[mount.as_bytes(), start]);
     let mut short = [0; 16];
     short.copy_from_slice(&hash[..16]);
     short

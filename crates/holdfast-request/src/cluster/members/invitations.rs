@@ -7,7 +7,7 @@
 use super::authority;
 use super::names::check_tls_names;
 use super::plans::{self, Plan};
-use holdfast_barrier::{Appended, FormatGate, Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Appended, FormatGate, HmacPurpose, Name, Stored, Txn, TxnError};
 use holdfast_contract::{Call, Context, Refusal, Reply};
 use holdfast_machine::NewMember;
 use holdfast_transport::Invitation;
@@ -99,7 +99,7 @@ pub(super) fn continue_at(txn: &mut Txn, next_id: u64) -> Result<(), TxnError> {
 }
 
 fn proof(txn: &Txn, id: &[u8; 16]) -> [u8; 16] {
-    let hash = txn.token_hmac(&[&b"invitation\0"[..], id].concat());
+    let hash = txn.hmac(HmacPurpose::INVITATION, &[id]);
     let mut proof = [0; 16];
     proof.copy_from_slice(&hash[..16]);
     proof

@@ -2,7 +2,7 @@
 
 use crate::base::Base;
 use crate::base::transactions::DEADLINE;
-use holdfast_barrier::{CommitError, Freshness, Name, Stored, Txn, TxnError};
+use holdfast_barrier::{CommitError, Freshness, HmacPurpose, Name, Stored, Txn, TxnError};
 use holdfast_contract::Refusal;
 use holdfast_types::limits::TXN_ATTEMPTS_MAX;
 use holdfast_types::{Class, NamespaceId, TxnId};
@@ -48,7 +48,7 @@ impl Plans {
 
 /// The name depends on the last restored snapshot: plans in it are for the members of that time.
 fn name(txn: &Txn) -> Name {
-    let hash = txn.token_hmac(b"plans of nodes");
+    let hash = txn.hmac(HmacPurpose::MEMBER_PLANS, &[]);
     let mut era = [0; 16];
     era.copy_from_slice(&hash[..16]);
     Name::new(NamespaceId::ROOT, Class::Config)

@@ -6,7 +6,7 @@
 use super::profile::{Counts, FADE_DAYS, Moment, Profile, Reason};
 use super::recent::{Read, Seen, network_text};
 use holdfast_barrier::{
-    ChangedRecord, Name, RecordChange, ScanGuard, Stored, Tally, Txn, TxnError,
+    ChangedRecord, HmacPurpose, Name, RecordChange, ScanGuard, Stored, Tally, Txn, TxnError,
 };
 use holdfast_contract::{Events, MountEvent, mounts};
 use holdfast_types::{Class, NamespaceId};
@@ -239,8 +239,8 @@ impl Report<'_> {
             }
         };
         let reason = self.reason.as_str();
-        let message = format!("unusual access\0{reason}\0{number}\0{cause}");
-        let hash = txn.lasting_hmac(message.as_bytes());
+        let message = format!("{reason}\0{number}\0{cause}");
+        let hash = txn.hmac(HmacPurpose::ANOMALY_ID, &[message.as_bytes()]);
         hex::encode(hash.get(..5).unwrap_or_default())
     }
 

@@ -2,7 +2,7 @@
 
 use crate::seal::keyring;
 use holdfast_access::tokens;
-use holdfast_barrier::{Barrier, ChangedRecord, Txn, TxnError};
+use holdfast_barrier::{Barrier, ChangedRecord, HmacPurpose, Txn, TxnError};
 use holdfast_contract::{Event, Kind, Kinds, Refusal, mounts, namespaces};
 use holdfast_types::rfc3339;
 use holdfast_types::{MountId, TxnId};
@@ -297,9 +297,9 @@ impl Feed {
 
 /// The id of an event. It is the same on every node.
 fn event_id(txn: &Txn, index: u64, number: usize) -> Result<String, TxnError> {
-    let text = format!("event\0{}:{index}:{number}", txn.history()?);
+    let text = format!("{}:{index}:{number}", txn.history()?);
     let mut id = [0; 16];
-    id.copy_from_slice(&txn.token_hmac(text.as_bytes())[..16]);
+    id.copy_from_slice(&txn.hmac(HmacPurpose::EVENT_ID, &[text.as_bytes()])[..16]);
     Ok(TxnId(id).to_string())
 }
 

@@ -5,7 +5,7 @@ use super::ledger::{self, Entry, Migrated};
 use super::operator;
 use super::target::{self, Target};
 use crate::base::{migration, outbound};
-use holdfast_barrier::{Name, Txn};
+use holdfast_barrier::{HmacPurpose, Name, Txn};
 use holdfast_contract::{Context, Refusal, mounts, namespaces};
 use holdfast_types::MountId;
 use serde::{Deserialize, Serialize};
@@ -114,7 +114,8 @@ fn forget(txn: &mut Txn, name: &Name) -> Result<Verdict, Refusal> {
 }
 
 pub(super) fn hash(txn: &Txn, state: Option<&Json>) -> Option<[u8; 32]> {
-    state.map(|state| txn.lasting_hmac(format!("migration state\0{state}").as_bytes()))
+    let text = state?.to_string();
+    Some(txn.hmac(HmacPurpose::MIGRATION_STATE, &[text.as_bytes()]))
 }
 
 fn remove(

@@ -3,7 +3,7 @@
 use super::item::hash;
 use super::target::{self, Place, Target};
 use crate::base::migration;
-use holdfast_barrier::{Name, ScanGuard, Stored, Txn};
+use holdfast_barrier::{HmacPurpose, Name, ScanGuard, Stored, Txn};
 use holdfast_contract::{Call, Context, MountEntry, Refusal, Reply, mounts};
 use holdfast_types::{CanonPath, MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
@@ -74,7 +74,7 @@ pub(super) fn name(txn: &Txn, [namespace, mount, import, key]: [&str; 4]) -> Nam
         key.into()
     };
     let id = json!([namespace, mount, import, key]);
-    let hash = txn.lasting_hmac(format!("migration item\0{id}").as_bytes());
+    let hash = txn.hmac(HmacPurpose::MIGRATION_ITEM, &[id.to_string().as_bytes()]);
     entries().with(hex::encode(&hash[..16]))
 }
 

@@ -4,7 +4,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use holdfast_barrier::Txn;
+use holdfast_barrier::{HmacPurpose, Txn};
 use holdfast_contract::Client;
 use serde_json::json;
 use zeroize::Zeroizing;
@@ -37,7 +37,7 @@ pub(super) fn requested(txn: &mut Txn, client: &Client, ttl_s: u64) -> Option<Ze
     let mut token = Zeroizing::new(URL_SAFE_NO_PAD.encode(HEADER));
     token.push('.');
     URL_SAFE_NO_PAD.encode_string(claims.to_string(), &mut token);
-    let signature = txn.token_hmac(token.as_bytes());
+    let signature = txn.hmac(HmacPurpose::WRAPPING_JWT, &[token.as_bytes()]);
     token.push('.');
     URL_SAFE_NO_PAD.encode_string(signature, &mut token);
     Some(token)
