@@ -1,13 +1,11 @@
 //! Replaces secret values in records by keyed hashes.
 
 use hmac::{Hmac, KeyInit, Mac};
-use holdfast_memory::SecretKey;
+use holdfast_barrier::AuditKey;
 use serde::{Serialize, Serializer};
 use serde_json::Value as Json;
 use sha2::Sha256;
 
-/// Separates this use of the audit key from others.
-const LABEL: &[u8] = b"holdfast/v1/audit-device/";
 /// Maximum number of values in a body that are hashed individually in an audit record. A larger
 /// body is hashed as a whole, which keeps the record much shorter than its request.
 const LEAVES_MAX: usize = 1_000;
@@ -26,11 +24,9 @@ pub struct Hasher(Option<Hmac<Sha256>>);
 impl Hasher {
     /// A hasher under the key that belongs to a device.
     #[must_use]
-    pub fn new(audit_key: &SecretKey, accessor: &str) -> Self {
-        let mut device_key = keyed(audit_key.expose());
-        device_key.update(LABEL);
-        device_key.update(accessor.as_bytes());
-        Self(Some(keyed(&device_key.finalize().into_bytes())))
+    pub fn new(audit_key: AuditKey<'_>, accessor: &str) -> Self {
+        let mac = Hmac::new_from_slice(&*audit_key.for_device(accessor));
+        Self(Some(mac.expect("HMAC takes any key")))
     }
 
     /// For a sealed node, which has no key: leaves all values out.
@@ -118,10 +114,6 @@ pub(crate) fn is_short(value: &Json) -> bool {
     value.to_string().len() <= PLAIN_BYTES_MAX
 }
 
-fn keyed(key: &[u8]) -> Hmac<Sha256> {
-    Hmac::new_from_slice(key).expect("HMAC takes any key")
-}
-
 /// Most values that the record of a request contains singly.
 pub(crate) const fn leaves_max(has_caller: bool) -> usize {
     if has_caller {
@@ -168,6 +160,7 @@ fn measure(value: &Json, leaves: &mut usize, names: &mut usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_memory::SecretKey;
     use serde_json::json;
 
     fn hide(hasher: &Hasher, value: &Json) -> Json {
@@ -177,7 +170,7 @@ mod tests {
     #[test]
     fn only_names_of_members_stay_readable() {
         let key = SecretKey::from_bytes(&mut [7; 32]);
-        let hasher = Hasher::new(&key, "file_1");
+        let hasher = Hasher::new(AuditKey::new(&key), "file_1");
         let hidden = hide(
             &hasher,
             &json!({ "a": ["canary", 4711, true, null], "b": { "c": 0.5 } }),
@@ -187,13 +180,19 @@ mod tests {
         assert_eq!(hidden["b"]["c"], hasher.text("0.5"));
         let text = hidden.to_string();
         assert!(!text.contains("canary") && !text.contains("4711") && !text.contains("true"));
-        assert_ne!(Hasher::new(&key, "file_2").text("a"), hasher.text("a"));
+        assert_ne!(
+            Hasher::new(AuditKey::new(&key), "file_2").text("a"),
+            hasher.text("a")
+        );
         assert_eq!(hide(&Hasher::without_key(), &json!("canary")), Json::Null);
     }
 
     #[test]
     fn large_values_become_one_hash() {
-        let hasher = Hasher::new(&SecretKey::from_bytes(&mut [7; 32]), "file_1");
+        let hasher = Hasher::new(
+            AuditKey::new(&SecretKey::from_bytes(&mut [7; 32])),
+            "file_1",
+        );
         let many: Json = (0..=LEAVES_MAX).map(Json::from).collect();
         assert!(hide(&hasher, &many).is_string());
         let name = json!({ "n".repeat(NAMES_BYTES_MAX + 1): 1 });

@@ -6,13 +6,9 @@
 use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use hmac::{Hmac, KeyInit, Mac};
-use holdfast_memory::SecretKey;
+use holdfast_barrier::AuditKey;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-
-/// Separates this use of the audit key from others.
-const LABEL: &[u8] = b"holdfast/v1/report-signature";
 
 /// A signature of a report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,23 +30,21 @@ pub fn report_digest(report: &[u8]) -> String {
     hex::encode(Sha256::digest(report))
 }
 
-pub(crate) fn key_pair(audit_key: &SecretKey) -> Ed25519KeyPair {
-    let mut mac = Hmac::<Sha256>::new_from_slice(audit_key.expose()).expect("HMAC takes any key");
-    mac.update(LABEL);
-    Ed25519KeyPair::from_seed_unchecked(&mac.finalize().into_bytes())
+pub(crate) fn key_pair(audit_key: AuditKey<'_>) -> Ed25519KeyPair {
+    Ed25519KeyPair::from_seed_unchecked(&*audit_key.signing_seed())
         .expect("any 32 bytes are a seed")
 }
 
 /// The public key that verifies the cluster's reports, base64.
 #[must_use]
-pub fn report_key(audit_key: &SecretKey) -> String {
+pub fn report_key(audit_key: AuditKey<'_>) -> String {
     BASE64.encode(key_pair(audit_key).public_key().as_ref())
 }
 
 /// Signs a report, given by its digest.
 #[must_use]
 pub fn sign_report(
-    audit_key: &SecretKey,
+    audit_key: AuditKey<'_>,
     digest: &str,
     signer: &str,
     now_ms: u64,
@@ -88,12 +82,13 @@ impl ReportSignature {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_memory::SecretKey;
 
     #[test]
     fn changed_report_time_or_signer_is_found() {
         let key = SecretKey::from_bytes(&mut [7; 32]);
-        let signed = sign_report(&key, &report_digest(b"report"), "ann", 1);
-        assert_eq!(signed.key, report_key(&key));
+        let signed = sign_report(AuditKey::new(&key), &report_digest(b"report"), "ann", 1);
+        assert_eq!(signed.key, report_key(AuditKey::new(&key)));
         assert!(signed.is_valid(b"report") && !signed.is_valid(b"Report"));
         let change = |change: &dyn Fn(&mut ReportSignature)| {
             let mut signed = signed.clone();
@@ -102,7 +97,7 @@ mod tests {
         };
         assert!(!change(&|signed| signed.signer = "bob".to_owned()));
         assert!(!change(&|signed| signed.time.push('0')));
-        let other = report_key(&SecretKey::from_bytes(&mut [8; 32]));
+        let other = report_key(AuditKey::new(&SecretKey::from_bytes(&mut [8; 32])));
         assert!(!change(&|signed| signed.key.clone_from(&other)));
     }
 }

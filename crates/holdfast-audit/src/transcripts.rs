@@ -10,7 +10,7 @@ use crate::report::key_pair;
 use aws_lc_rs::signature::{ED25519, KeyPair, UnparsedPublicKey};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use holdfast_memory::SecretKey;
+use holdfast_barrier::AuditKey;
 use holdfast_types::rfc3339;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -62,7 +62,7 @@ impl SignedTranscripts {
     /// # Errors
     /// When `authority` fails.
     pub fn sign<E>(
-        audit_key: &SecretKey,
+        audit_key: AuditKey<'_>,
         lines: &[String],
         now_ms: u64,
         authority: impl FnOnce(&str) -> Result<Option<Vec<u8>>, E>,
@@ -157,13 +157,14 @@ impl SignedTranscripts {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_memory::SecretKey;
     use std::convert::Infallible;
 
     fn signed(audit_key: u8) -> String {
         let key = SecretKey::from_bytes(&mut [audit_key; 32]);
         let lines = [r#"{"number":1}"#, r#"{"number":2}"#].map(str::to_owned);
         let authority = |_: &str| Ok::<_, Infallible>(Some(vec![1, 2, 3]));
-        let Ok(signed) = SignedTranscripts::sign(&key, &lines, 1, authority);
+        let Ok(signed) = SignedTranscripts::sign(AuditKey::new(&key), &lines, 1, authority);
         signed.file(&lines)
     }
 
@@ -211,7 +212,7 @@ mod tests {
         let file = signed(7);
         let (_, mut forged) = SignedTranscripts::verify(&file).unwrap();
         let digest = crate::report_digest(forged.whole_text().as_bytes());
-        forged.signature = crate::sign_report(&key, &digest, "", 1).signature;
+        forged.signature = crate::sign_report(AuditKey::new(&key), &digest, "", 1).signature;
         let file = forged.file(&[r#"{"number":1}"#, r#"{"number":2}"#].map(str::to_owned));
         let refused = SignedTranscripts::verify(&file).unwrap_err();
         assert_eq!(refused, TranscriptsError::Signature);

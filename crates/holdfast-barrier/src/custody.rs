@@ -5,6 +5,7 @@
 
 use crate::ceremony::ceremonies;
 use crate::environment::Entropy;
+use crate::key_admin::KeyAdmin;
 use crate::name::Name;
 use crate::seal::SealConfig;
 use crate::shares::{SetId, ValidShare};
@@ -155,6 +156,20 @@ impl Txn {
         })
     }
 
+    /// Encrypts to a holder's X25519 key; `None` if the key is not usable.
+    #[must_use]
+    pub fn encrypt_to_holder(
+        &self,
+        context: &HolderContext,
+        key: &[u8; 32],
+        plaintext: &[u8],
+    ) -> Option<Vec<u8>> {
+        let entropy = &mut Entropy(&*self.keys.environment);
+        context.encrypt(key, None, plaintext, entropy).ok()
+    }
+}
+
+impl KeyAdmin<'_> {
     /// Records the shares that this transaction has created. `holders` returns one for each share, or none.
     ///
     /// # Errors
@@ -162,7 +177,7 @@ impl Txn {
     pub fn enroll_shares(
         &mut self,
         shares: &[Share],
-        holders: impl FnOnce(&Self, &HolderContext) -> Result<Vec<(KeyHolder, String)>, TxnError>,
+        holders: impl FnOnce(&Txn, &HolderContext) -> Result<Vec<(KeyHolder, String)>, TxnError>,
     ) -> Result<(), TxnError> {
         let unwritten = || TxnError::Invariant("it has created no shares");
         let (mut config, _) = self.written_seal_config().ok_or_else(unwritten)?;
@@ -216,18 +231,6 @@ impl Txn {
                 .retain(|one| one.recipient != token.recipient);
             custody.tokens.push(token);
         })
-    }
-
-    /// Encrypts to a holder's X25519 key; `None` if the key is not usable.
-    #[must_use]
-    pub fn encrypt_to_holder(
-        &self,
-        context: &HolderContext,
-        key: &[u8; 32],
-        plaintext: &[u8],
-    ) -> Option<Vec<u8>> {
-        let entropy = &mut Entropy(&*self.keys.environment);
-        context.encrypt(key, None, plaintext, entropy).ok()
     }
 }
 

@@ -3,6 +3,7 @@
 //! The root namespace uses the key ring. Each other namespace has two random keys, which are stored as a record of the
 //! root namespace. Deleting that record makes everything in the namespace unreadable, on every node.
 
+use crate::key_admin::KeyAdmin;
 use crate::name::Name;
 use crate::stored::Stored;
 use crate::txn::{Txn, TxnError};
@@ -93,16 +94,6 @@ impl Txn {
         Ok(namespace == NamespaceId::ROOT || self.contains(&record_name(namespace))?)
     }
 
-    /// Deletes the keys of a namespace. Its records can then not be read any more; [`Txn::delete_unreadable`] removes
-    /// them.
-    ///
-    /// # Errors
-    /// When the transaction is too large, or the disk fails.
-    pub fn erase_namespace(&mut self, namespace: NamespaceId) -> Result<(), TxnError> {
-        self.namespaces.remove(&namespace);
-        self.delete(&record_name(namespace))
-    }
-
     /// The keys of a namespace. Reading them asserts that the namespace still exists at the commit.
     pub(crate) fn namespace_keys(
         &mut self,
@@ -119,5 +110,17 @@ impl Txn {
         let keys = keys.ok_or(TxnError::NoNamespace)?;
         self.namespaces.insert(namespace, Arc::clone(&keys));
         Ok(keys)
+    }
+}
+
+impl KeyAdmin<'_> {
+    /// Deletes the keys of a namespace. Its records can then not be read any more; [`Txn::delete_unreadable`] removes
+    /// them.
+    ///
+    /// # Errors
+    /// When the transaction is too large, or the disk fails.
+    pub fn erase_namespace(&mut self, namespace: NamespaceId) -> Result<(), TxnError> {
+        self.namespaces.remove(&namespace);
+        self.delete(&record_name(namespace))
     }
 }

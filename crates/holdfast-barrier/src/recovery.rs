@@ -141,7 +141,7 @@ mod tests {
             participants: Vec::new(),
             authorised_by: None,
         };
-        let (shares, _) = create_next_shares(&mut txn, &new, &authorised).unwrap();
+        let (shares, _) = create_next_shares(&mut txn.key_admin(), &new, &authorised).unwrap();
         barrier.commit(txn, soon).await.unwrap();
         let approve = |at: usize| barrier.approve_recovery("plan", &shares[at].to_hex());
         let first = Approved {

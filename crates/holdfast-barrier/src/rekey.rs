@@ -13,6 +13,7 @@
 
 use crate::ceremony::{Contribution, NewShares, ceremonies};
 use crate::environment::Entropy;
+use crate::key_admin::KeyAdmin;
 use crate::name::Name;
 use crate::seal::{SealConfig, ShareSeal};
 use crate::shares::{SetId, ValidShare};
@@ -186,7 +187,7 @@ impl SealConfig {
 /// # Errors
 /// When the state cannot be read, or the numbers are not valid.
 pub fn create_next_shares(
-    txn: &mut Txn,
+    txn: &mut KeyAdmin<'_>,
     new: &NewShares,
     authorised: &Contribution,
 ) -> Result<(Vec<Share>, Verification), TxnError> {
@@ -236,7 +237,7 @@ pub fn create_next_shares(
 ///
 /// # Errors
 /// When the share is not valid, there is no next set, or the state cannot be read.
-pub fn show_share(txn: &mut Txn, share: &str) -> Result<Shown, RekeyError> {
+pub fn show_share(txn: &mut KeyAdmin<'_>, share: &str) -> Result<Shown, RekeyError> {
     let config = load(txn)?;
     let share = ValidShare::parse(&config, share)?;
     let Some(verification) = Verification::find(txn)? else {
@@ -271,7 +272,7 @@ fn activate(txn: &mut Txn) -> Result<(), TxnError> {
 ///
 /// # Errors
 /// When the state cannot be read.
-pub fn discard_next_shares(txn: &mut Txn) -> Result<(), TxnError> {
+pub fn discard_next_shares(txn: &mut KeyAdmin<'_>) -> Result<(), TxnError> {
     let mut config = load(txn)?;
     if let Some(next) = config.next.take() {
         config.retire(next.shares);

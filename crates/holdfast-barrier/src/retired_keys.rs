@@ -3,6 +3,7 @@
 //! The root keys open older snapshots for a partial restore. The keys of batch tokens stay in the keyring while such a token
 //! can be valid. Operators can erase both.
 
+use crate::key_admin::KeyAdmin;
 use crate::name::Name;
 use crate::seal::SealConfig;
 use crate::txn::{Txn, TxnError};
@@ -75,7 +76,9 @@ impl Txn {
     pub fn count_retired_root_keys(&mut self) -> Result<usize, TxnError> {
         Ok(self.retired_root_keys()?.len())
     }
+}
 
+impl KeyAdmin<'_> {
     /// Erases the retired root keys. Only their own shares then open older snapshots.
     ///
     /// # Errors

@@ -10,6 +10,7 @@
 
 use crate::barrier::Barrier;
 use crate::environment::Entropy;
+use crate::key_admin::KeyAdmin;
 use crate::name_cache::NameCache;
 use crate::open::OpenKeys;
 use crate::pages::Directories;
@@ -39,36 +40,6 @@ impl Txn {
         self.keys.keyring.terms().collect()
     }
 
-    /// Adds a term to the key ring. It encrypts all records that are written after this transaction, on every node. Returns its
-    /// number.
-    ///
-    /// # Errors
-    /// When the ring is full of terms that are still in use, or the disk fails.
-    pub fn rotate_keyring(&mut self) -> Result<u32, TxnError> {
-        let now_ms = self.stamp_ms();
-        self.change_keyring(|ring, entropy| {
-            ring.rotate(entropy, now_ms)
-                .map_err(|_| TxnError::TooLarge("key ring"))
-        })
-    }
-
-    /// Erases the keys of all terms but the active one. Call it only if no record uses them (see [`Txn::reencrypt`]).
-    ///
-    /// # Errors
-    /// When the disk fails.
-    pub fn erase_old_terms(&mut self) -> Result<(), TxnError> {
-        self.change_keyring(|ring, _| {
-            let old: Vec<TermInfo> = ring.terms().collect();
-            for term in old {
-                if term.state == TermState::DecryptOnly {
-                    ring.retire(term.term)
-                        .map_err(|_| TxnError::Corrupt("key ring"))?;
-                }
-            }
-            Ok(())
-        })
-    }
-
     pub(crate) fn change_keyring<T>(
         &mut self,
         change: impl FnOnce(&mut Keyring, &mut Entropy<'_>) -> Result<T, TxnError>,
@@ -94,17 +65,6 @@ impl Txn {
         let sealed_at = last_seal(&*self.view)?;
         let value = [count.to_be_bytes(), sealed_at.to_be_bytes()].concat();
         self.replace_system_row(SystemKey::SealEpoch, value)
-    }
-}
-
-impl Txn {
-    /// Replaces the root key. All shares and automatic seals stay valid.
-    ///
-    /// # Errors
-    /// When the disk fails.
-    pub fn rotate_root_key(&mut self) -> Result<(), TxnError> {
-        let config = SealConfig::of(&*self.view)?.ok_or(TxnError::Corrupt("seal configuration"))?;
-        self.replace_root_key(&config, &Arc::clone(&self.keys).keyring)
     }
 
     /// Stores a configuration that has lost a share set. That set opens all present keys in an older snapshot, so this
@@ -170,6 +130,48 @@ impl Txn {
         self.replace_system_row(SystemKey::NextRootKeys, next.encode())?;
         self.mark_changed_keys()?;
         Ok(())
+    }
+}
+
+impl KeyAdmin<'_> {
+    /// Adds a term to the key ring. It encrypts all records that are written after this transaction, on every node. Returns its
+    /// number.
+    ///
+    /// # Errors
+    /// When the ring is full of terms that are still in use, or the disk fails.
+    pub fn rotate_keyring(&mut self) -> Result<u32, TxnError> {
+        let now_ms = self.stamp_ms();
+        self.change_keyring(|ring, entropy| {
+            ring.rotate(entropy, now_ms)
+                .map_err(|_| TxnError::TooLarge("key ring"))
+        })
+    }
+
+    /// Erases the keys of all terms but the active one. Call it only if no record uses them (see [`KeyAdmin::reencrypt`]).
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn erase_old_terms(&mut self) -> Result<(), TxnError> {
+        self.change_keyring(|ring, _| {
+            let old: Vec<TermInfo> = ring.terms().collect();
+            for term in old {
+                if term.state == TermState::DecryptOnly {
+                    ring.retire(term.term)
+                        .map_err(|_| TxnError::Corrupt("key ring"))?;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Replaces the root key. All shares and automatic seals stay valid.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn rotate_root_key(&mut self) -> Result<(), TxnError> {
+        let config = SealConfig::of(&*self.view)?.ok_or(TxnError::Corrupt("seal configuration"))?;
+        let keys = Arc::clone(&self.keys);
+        self.replace_root_key(&config, &keys.keyring)
     }
 
     /// Deletes the row from which other nodes learn a new root key, if it is an hour old.
@@ -316,8 +318,11 @@ mod tests {
     async fn second_replacement_of_the_keyring_is_refused() {
         let (barrier, _) = Barrier::unsealed_for_test().await;
         let mut txn = barrier.begin_local().unwrap();
-        txn.rotate_root_key().unwrap();
-        assert!(matches!(txn.rotate_keyring(), Err(TxnError::Invariant(_))));
+        txn.key_admin().rotate_root_key().unwrap();
+        assert!(matches!(
+            txn.key_admin().rotate_keyring(),
+            Err(TxnError::Invariant(_))
+        ));
     }
 
     #[tokio::test]
@@ -329,7 +334,7 @@ mod tests {
             txn.keys.root_key.duplicate(),
             barrier.config().unwrap().unwrap(),
         );
-        txn.rotate_root_key().unwrap();
+        txn.key_admin().rotate_root_key().unwrap();
         barrier.commit(txn, soon).await.unwrap();
 
         let new = barrier.config().unwrap().unwrap();

@@ -4,8 +4,9 @@
 //! stays so, because new records use it too. So a walk can be continued by another node.
 
 use crate::barrier::Barrier;
+use crate::key_admin::KeyAdmin;
 use crate::name::Name;
-use crate::txn::{Txn, TxnError};
+use crate::txn::TxnError;
 use holdfast_machine::{Key, Row, Space, StorageFault};
 use holdfast_types::{Class, NamespaceId, RecordHeader};
 use std::time::Duration;
@@ -18,7 +19,7 @@ const BYTES_MAX: usize = 1024 * 1024;
 const COUNT_PAGE: usize = 4096;
 const COUNT_PAUSE: Duration = Duration::from_millis(5);
 
-/// What a step of [`Txn::reencrypt`] did.
+/// What a step of [`KeyAdmin::reencrypt`] did.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reencrypted {
     /// Number of records that were read.
@@ -31,7 +32,7 @@ pub struct Reencrypted {
     pub next: Option<Key>,
 }
 
-impl Txn {
+impl KeyAdmin<'_> {
     /// Re-encrypts some of the records of old terms, beginning at a stored key. Their content does not change.
     ///
     /// # Errors

@@ -273,7 +273,7 @@ impl Barrier {
     ) -> Result<(), SealError> {
         let sealing = || {
             let mut txn = self.begin_local().ok()?;
-            txn.record_ceremony(done).ok()?;
+            txn.key_admin().record_ceremony(done).ok()?;
             txn.system.push(Write::Put(put_seal(&*txn.view).ok()?));
             Some(txn)
         };

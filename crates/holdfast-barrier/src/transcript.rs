@@ -6,6 +6,7 @@
 
 use crate::barrier::Barrier;
 use crate::ceremony::ceremonies;
+use crate::key_admin::KeyAdmin;
 use crate::name::Name;
 use crate::rekey::activate_used_set;
 use crate::seal::SealConfig;
@@ -137,6 +138,43 @@ impl Transcripts {
 }
 
 impl Txn {
+    /// The transcripts that are kept, oldest first.
+    ///
+    /// # Errors
+    /// When the state cannot be read.
+    pub fn transcripts(&mut self) -> Result<Vec<Transcript>, TxnError> {
+        Ok(Transcripts::load(self)?.kept)
+    }
+
+    /// Writes the transcript of an unsealing, unless another node has done so.
+    fn record_unsealing(&mut self, used: &Used) -> Result<(), TxnError> {
+        let numbers = |participants: &[Participant]| -> BTreeSet<u8> {
+            participants.iter().map(|one| one.share).collect()
+        };
+        let all = Transcripts::load(self)?;
+        let since_ms = self.wall_ms.saturating_sub(TOGETHER_MS);
+        let last = all
+            .kept
+            .iter()
+            .rfind(|one| !one.ceremony.starts_with(PROOF));
+        let is_known = last.is_some_and(|last| {
+            last.ceremony == UNSEAL
+                && last.time_ms >= since_ms
+                && numbers(&last.participants) == numbers(&used.participants)
+        });
+        if is_known {
+            return Ok(());
+        }
+        self.key_admin().record_ceremony(Completed {
+            ceremony: UNSEAL.to_owned(),
+            result: "{}".to_owned(),
+            required: used.required,
+            participants: used.participants.clone(),
+        })
+    }
+}
+
+impl KeyAdmin<'_> {
     /// Writes the transcript of a ceremony whose task this transaction has done.
     ///
     /// # Errors
@@ -173,41 +211,6 @@ impl Txn {
             before,
         });
         self.store(&record(), &all)
-    }
-
-    /// The transcripts that are kept, oldest first.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
-    pub fn transcripts(&mut self) -> Result<Vec<Transcript>, TxnError> {
-        Ok(Transcripts::load(self)?.kept)
-    }
-
-    /// Writes the transcript of an unsealing, unless another node has done so.
-    fn record_unsealing(&mut self, used: &Used) -> Result<(), TxnError> {
-        let numbers = |participants: &[Participant]| -> BTreeSet<u8> {
-            participants.iter().map(|one| one.share).collect()
-        };
-        let all = Transcripts::load(self)?;
-        let since_ms = self.wall_ms.saturating_sub(TOGETHER_MS);
-        let last = all
-            .kept
-            .iter()
-            .rfind(|one| !one.ceremony.starts_with(PROOF));
-        let is_known = last.is_some_and(|last| {
-            last.ceremony == UNSEAL
-                && last.time_ms >= since_ms
-                && numbers(&last.participants) == numbers(&used.participants)
-        });
-        if is_known {
-            return Ok(());
-        }
-        self.record_ceremony(Completed {
-            ceremony: UNSEAL.to_owned(),
-            result: "{}".to_owned(),
-            required: used.required,
-            participants: used.participants.clone(),
-        })
     }
 }
 
@@ -247,7 +250,7 @@ impl Barrier {
 
 fn write(txn: &mut Txn, done: Option<Completed>, used: Option<&Used>) -> Result<(), TxnError> {
     if let Some(done) = done {
-        txn.record_ceremony(done)?;
+        txn.key_admin().record_ceremony(done)?;
     }
     if let Some(used) = used {
         activate_used_set(txn, used.set)?;

@@ -14,7 +14,7 @@ use crate::scan_guard::ScanGuard;
 use crate::stored::{self, Stored};
 use crate::tally::Tally;
 use crate::unshared::OptionalRead;
-use holdfast_crypto::{Keyring, RecordContext};
+use holdfast_crypto::{AuditKey, Keyring, RecordContext};
 use holdfast_machine::{
     ANY_INDEX, Delete, FormatGate, Key, Outcome, Put, Replica, Row, StorageFault, SystemKey,
     Transaction, View, Write,
@@ -325,8 +325,8 @@ impl Txn {
 
     /// The key from which the keys of audit devices are derived.
     #[must_use]
-    pub fn audit_key(&self) -> &SecretKey {
-        self.keys.keyring.audit_key()
+    pub fn audit_key(&self) -> AuditKey<'_> {
+        AuditKey::new(self.keys.keyring.audit_key())
     }
 
     /// Fills the buffer with bytes nobody can predict.

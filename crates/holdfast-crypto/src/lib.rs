@@ -13,6 +13,7 @@
 
 #![warn(missing_docs)]
 
+mod audit_key;
 mod codec;
 mod gf256;
 mod holder;
@@ -30,6 +31,7 @@ mod share_set;
 mod test_rng;
 mod wrap;
 
+pub use audit_key::AuditKey;
 pub use holder::{HolderContext, HolderMessageError, custody_key, holder_public_key};
 pub use keyring::{Keyring, RecordKeyError, RetireError, RotateError};
 pub use name::{NameCipher, NameError, ParentIv};

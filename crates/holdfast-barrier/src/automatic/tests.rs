@@ -226,10 +226,10 @@ async fn seals_stay_valid_when_the_keys_are_rotated() {
     safe.away.store(true, Ordering::SeqCst);
     for _ in 0..2 {
         let mut txn = nodes[0].begin_local().unwrap();
-        txn.rotate_root_key().unwrap();
+        txn.key_admin().rotate_root_key().unwrap();
         nodes[0].commit(txn, SOON).await.unwrap();
         let mut txn = nodes[0].begin_local().unwrap();
-        txn.rotate_keyring().unwrap();
+        txn.key_admin().rotate_keyring().unwrap();
         nodes[0].commit(txn, SOON).await.unwrap();
     }
     safe.away.store(false, Ordering::SeqCst);

@@ -566,7 +566,7 @@ mod tests {
         let parts = barrier.snapshot().unwrap();
         let file: Vec<u8> = parts.flat_map(Result::unwrap).collect();
         let mut txn = barrier.begin_local().unwrap();
-        txn.rotate_root_key().unwrap();
+        txn.key_admin().rotate_root_key().unwrap();
         barrier.commit(txn, DEADLINE).await.unwrap();
 
         let snapshot = Snapshot::check(&*file).unwrap();
@@ -579,7 +579,7 @@ mod tests {
         restored.await.unwrap();
         barrier.submit_share(&share, None).await.unwrap();
         let mut txn = barrier.begin_local().unwrap();
-        txn.rotate_keyring().unwrap();
+        txn.key_admin().rotate_keyring().unwrap();
         barrier.commit(txn, DEADLINE).await.unwrap();
         assert!(barrier.begin_local().is_ok());
     }

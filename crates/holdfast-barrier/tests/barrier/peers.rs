@@ -279,7 +279,7 @@ async fn expired_ceremony_accepts_no_shares() {
     // Any commit advances the clock.
     let node = cluster.node(1);
     let mut txn = node.begin_local().unwrap();
-    txn.rotate_keyring().unwrap();
+    txn.key_admin().rotate_keyring().unwrap();
     node.commit(txn, SOON).await.unwrap();
     let late = contribute(&cluster, 1, 0).await.err();
     assert_eq!(late, Some(CeremonyError::None));

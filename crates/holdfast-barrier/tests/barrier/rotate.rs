@@ -67,7 +67,7 @@ async fn put(node: &Barrier, namespace: NamespaceId, segment: &str) {
 
 async fn rotate(node: &Barrier) {
     change(node, |txn| {
-        txn.rotate_keyring().unwrap();
+        txn.key_admin().rotate_keyring().unwrap();
     })
     .await
     .unwrap();
@@ -114,7 +114,7 @@ async fn rotation_does_not_hide_a_seal() {
 
     // A rotation that began before a seal cannot be committed after it.
     let mut txn = one.begin_local().unwrap();
-    txn.rotate_keyring().unwrap();
+    txn.key_admin().rotate_keyring().unwrap();
     let other = cluster.node().await;
     other.seal_cluster(SOON).await.unwrap();
     assert_eq!(one.commit(txn, SOON).await, Err(CommitError::Conflict));
@@ -142,7 +142,7 @@ async fn old_keys_are_erased_when_no_record_uses_them() {
     let (mut from, mut changed) = (Vec::new(), 0);
     loop {
         let mut txn = one.begin_local().unwrap();
-        let step = txn.reencrypt(&from).unwrap();
+        let step = txn.key_admin().reencrypt(&from).unwrap();
         assert_eq!(step.unreadable, 0);
         one.commit(txn, SOON).await.unwrap();
         changed += step.changed;
@@ -152,9 +152,9 @@ async fn old_keys_are_erased_when_no_record_uses_them() {
     // One record has the namespace's key, one the transcripts of ceremonies, one the proofs of custody.
     assert_eq!((changed, cluster.terms()), (303, BTreeSet::from([3])));
     let mut txn = one.begin_local().unwrap();
-    assert_eq!(txn.reencrypt(&[]).unwrap().changed, 0);
+    assert_eq!(txn.key_admin().reencrypt(&[]).unwrap().changed, 0);
     assert!(!txn.has_writes());
-    change(&one, |txn| txn.erase_old_terms().unwrap())
+    change(&one, |txn| txn.key_admin().erase_old_terms().unwrap())
         .await
         .unwrap();
 
@@ -177,7 +177,7 @@ async fn shares_and_nodes_survive_new_root_keys() {
     let old_ring = cluster.keyring();
     for _ in 0..2 {
         rotate(&one).await;
-        let rotated = change(&one, |txn| txn.rotate_root_key().unwrap()).await;
+        let rotated = change(&one, |txn| txn.key_admin().rotate_root_key().unwrap()).await;
         rotated.unwrap();
     }
     for node in [&one, &away, &cluster.node().await] {
@@ -190,20 +190,20 @@ async fn shares_and_nodes_survive_new_root_keys() {
 
     // After an hour only shares help a node that was away.
     let late = cluster.node().await;
-    change(&one, |txn| txn.rotate_root_key().unwrap())
+    change(&one, |txn| txn.key_admin().rotate_root_key().unwrap())
         .await
         .unwrap();
-    change(&one, |txn| txn.delete_next_root_keys().unwrap())
+    change(&one, |txn| txn.key_admin().delete_next_root_keys().unwrap())
         .await
         .unwrap();
     assert!(late.begin_local().is_ok(), "the row is kept for an hour");
-    change(&one, |txn| txn.rotate_root_key().unwrap())
+    change(&one, |txn| txn.key_admin().rotate_root_key().unwrap())
         .await
         .unwrap();
     let now_ms = one.environment().wall_ms();
     cluster.replica.set_time_ms(now_ms + 3_700_000);
     put(&one, NamespaceId::ROOT, "later").await;
-    change(&one, |txn| txn.delete_next_root_keys().unwrap())
+    change(&one, |txn| txn.key_admin().delete_next_root_keys().unwrap())
         .await
         .unwrap();
     assert!(matches!(late.begin_local(), Err(BeginError::Sealed)));

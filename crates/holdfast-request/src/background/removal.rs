@@ -6,6 +6,7 @@
 
 use crate::features::anomalies::profiles_of_mount;
 use crate::features::quotas;
+use crate::seal::keyring;
 use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
 use holdfast_contract::{MountEntry, Namespace, mounts, namespaces};
 use holdfast_lease::{jobs, leases};
@@ -164,7 +165,7 @@ fn namespace_step(txn: &mut Txn, namespace: NamespaceId) -> Result<bool, TxnErro
         return Ok(false);
     }
     holdfast_engines::sync::forget_namespace(txn, namespace)?;
-    txn.erase_namespace(namespace)?;
+    keyring::erase_namespace(txn, namespace)?;
     Ok(true)
 }
 

@@ -100,7 +100,7 @@ fn record_init(
         "threshold": options.threshold,
         "recipients": recipients,
     });
-    txn.record_ceremony(Completed {
+    txn.key_admin().record_ceremony(Completed {
         ceremony: ceremony.to_string(),
         result: new_shares(shares, &recipients, named).to_string(),
         required: 0,

@@ -225,7 +225,7 @@ fn keep_for_holder(
         return Ok(false);
     };
     let expires_ms = txn.stamp_ms() + ttl_s * 1000;
-    txn.keep_token(KeptToken {
+    txn.key_admin().keep_token(KeptToken {
         recipient,
         id,
         encrypted,

@@ -101,7 +101,7 @@ pub(super) async fn cancel_rekey(base: &Base, fields: &Fields) -> Result<Reply, 
                 &transcripts::describe(&open),
             )?;
         } else if let Some(open) = Verification::find(txn)?.filter(|open| open.required) {
-            discard_next_shares(txn)?;
+            discard_next_shares(&mut txn.key_admin())?;
             let cancelled = transcripts::describe_verification(&open);
             transcripts::record_cancellation(txn, &base.barrier, fields, &cancelled)?;
         }
@@ -160,7 +160,7 @@ async fn replace_shares(
         if !contribution.ceremony.end(txn)? {
             return Err(ended());
         }
-        let (shares, verification) = create_next_shares(txn, new, contribution)?;
+        let (shares, verification) = create_next_shares(&mut txn.key_admin(), new, contribution)?;
         named.enroll(txn, &shares)?;
         let made = ShownShares::new(&shares, &named.recipients(&recipients))
             .map_err(|why| cannot_encrypt("pgp_keys", why))?;
@@ -215,7 +215,7 @@ pub(super) async fn update_verify(base: &Base, fields: &Fields) -> Result<Reply,
                 "does not match; the verification was started again",
             ));
         }
-        shown = match show_share(txn, share) {
+        shown = match show_share(&mut txn.key_admin(), share) {
             Ok(Shown::Active) => {
                 let text = "is one of the former shares; submit one of the new shares";
                 return Err(Refusal::field("key", text));

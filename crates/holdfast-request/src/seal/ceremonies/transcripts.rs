@@ -66,7 +66,7 @@ pub(super) fn record(
     contribution: &Contribution,
     result: &Json,
 ) -> Result<(), TxnError> {
-    txn.record_ceremony(Completed {
+    txn.key_admin().record_ceremony(Completed {
         ceremony: describe(&contribution.ceremony).to_string(),
         result: result.to_string(),
         required: contribution.threshold,
@@ -79,7 +79,7 @@ pub(super) fn record_verification(
     txn: &mut Txn,
     verification: &Verification,
 ) -> Result<(), TxnError> {
-    txn.record_ceremony(Completed {
+    txn.key_admin().record_ceremony(Completed {
         ceremony: describe_verification(verification).to_string(),
         result: json!({}).to_string(),
         required: verification.count,
@@ -95,7 +95,7 @@ pub(super) fn record_cancellation(
     cancelled: &Json,
 ) -> Result<(), TxnError> {
     let by = (fields.text("key")).and_then(|share| barrier.participant_of(share).ok());
-    txn.record_ceremony(Completed {
+    txn.key_admin().record_ceremony(Completed {
         ceremony: json!({ "kind": "cancel", "cancelled": cancelled }).to_string(),
         result: json!({}).to_string(),
         required: by.is_some().into(),

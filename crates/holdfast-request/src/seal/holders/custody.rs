@@ -213,8 +213,8 @@ pub(super) async fn record(
         if !txn.supports(FormatGate::KEY_HOLDERS)? {
             return Err(Refusal::Invalid(format!("a proof {NEEDS_FORMAT}")));
         }
-        txn.note_proof(&by, key)?;
-        Ok(txn.record_ceremony(Completed {
+        txn.key_admin().note_proof(&by, key)?;
+        Ok(txn.key_admin().record_ceremony(Completed {
             ceremony: json!({ "kind": "proof" }).to_string(),
             result: json!({ "key": kind }).to_string(),
             required: 1,

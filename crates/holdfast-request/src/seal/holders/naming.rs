@@ -117,7 +117,7 @@ impl NewHolders {
 
     /// Lets the cluster keep each share, encrypted to all keys of its holder.
     pub(crate) fn enroll(&self, txn: &mut Txn, shares: &[Share]) -> Result<(), TxnError> {
-        txn.enroll_shares(shares, |txn, context| {
+        txn.key_admin().enroll_shares(shares, |txn, context| {
             let holders = self.0.iter().zip(shares).map(|((holder, line), share)| {
                 let keys = holder.keys.iter().map(|(kind, key)| {
                     let encrypted = match key.x25519() {

@@ -178,15 +178,15 @@ async fn keyring_step(barrier: &Barrier, walk: &mut Walk) -> Result<Then, Refusa
     let terms = txn.key_terms();
     let active = terms.last().ok_or(Refusal::Internal("key ring"))?;
     if Schedule::load(&mut txn)?.is_due(active.created_ms, txn.now_ms()) {
-        let term = txn.rotate_keyring()?;
+        let term = txn.key_admin().rotate_keyring()?;
         if committed(barrier, txn).await? {
             tracing::info!(term, "keyring rotated as scheduled");
         }
         return Ok(Then::Continue);
     }
-    txn.delete_next_root_keys()?;
+    txn.key_admin().delete_next_root_keys()?;
     if let Some(until_ms) = txn.now_ms().checked_sub(BATCH_KEY_KEPT_MS) {
-        txn.erase_retired_batch_keys(until_ms)?;
+        txn.key_admin().erase_retired_batch_keys(until_ms)?;
     }
     if txn.has_writes() {
         committed(barrier, txn).await?;
@@ -243,14 +243,14 @@ async fn committed(barrier: &Barrier, txn: Txn) -> Result<bool, Refusal> {
 
 /// Re-encrypts the next records. At the end of the walk erases the old keys.
 fn walk_on(txn: &mut Txn, walk: &Walk) -> Result<(Walk, Then), TxnError> {
-    let step = txn.reencrypt(&walk.progress.next)?;
+    let step = txn.key_admin().reencrypt(&walk.progress.next)?;
     let mut progress = walk.progress.clone();
     progress.add(&step);
     let mut unstored = walk.unstored + step.checked;
     let mut then = Then::Continue;
     if step.next.is_none() {
         if progress.unreadable == 0 {
-            txn.erase_old_terms()?;
+            txn.key_admin().erase_old_terms()?;
             progress.finished_ms = txn.now_ms();
             then = Then::Rest;
         } else {
@@ -269,4 +269,9 @@ fn walk_on(txn: &mut Txn, walk: &Walk) -> Result<(Walk, Then), TxnError> {
         ..*walk
     };
     Ok((next, then))
+}
+
+/// Erases the keys of a deleted namespace.
+pub(crate) fn erase_namespace(txn: &mut Txn, namespace: NamespaceId) -> Result<(), TxnError> {
+    txn.key_admin().erase_namespace(namespace)
 }

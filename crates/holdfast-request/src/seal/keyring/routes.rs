@@ -74,25 +74,25 @@ pub(crate) static ROUTES: &[Route] = &[
 
 fn rotate(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
-    ctx.txn.rotate_keyring()?;
+    ctx.txn.key_admin().rotate_keyring()?;
     Ok(Reply::none())
 }
 
 fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
-    ctx.txn.rotate_root_key()?;
+    ctx.txn.key_admin().rotate_root_key()?;
     Ok(Reply::none())
 }
 
 fn erase_root_keys(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
-    ctx.txn.erase_retired_root_keys()?;
+    ctx.txn.key_admin().erase_retired_root_keys()?;
     Ok(Reply::none())
 }
 
 fn erase_batch_keys(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
-    ctx.txn.erase_retired_batch_keys(u64::MAX)?;
+    ctx.txn.key_admin().erase_retired_batch_keys(u64::MAX)?;
     Ok(Reply::none())
 }
 

@@ -73,7 +73,7 @@ async fn restore_during_reencryption_loses_no_record() {
     let snapshot = save(leader);
     let rotate = async || {
         let mut txn = barrier.begin_local().unwrap();
-        assert_eq!(txn.rotate_keyring().unwrap(), 2);
+        assert_eq!(txn.key_admin().rotate_keyring().unwrap(), 2);
         barrier.commit(txn, DEADLINE).await.unwrap();
     };
     rotate().await;
