@@ -14,7 +14,6 @@ pub mod create_update;
 mod fixture;
 mod policy;
 mod routes;
-pub mod templates;
 mod token;
 pub mod token_leases;
 pub mod tokens;
@@ -23,7 +22,7 @@ pub use acl::{Acl, Decision, Explanation, acl_of, acl_of_caller, acl_with};
 pub use policy::{
     Capability, CapabilitySet, ControlGroup, DEFAULT_POLICY, Factor, Finding, Inputs, KV2_ROUTES,
     Missing, Pattern, PatternError, Policy, PolicyError, PolicyName, Rule, VariableRule,
-    format as format_policy, labelled_lists, lint as lint_policy, lint_kv2, parse as parse_policy,
+    format as format_policy, lint as lint_policy, lint_kv2, parse as parse_policy,
 };
 pub use routes::{
     OWN_TOKEN, POLICY_ROUTES, TOKENS, add_identity_policies, auth_reply, versioned_mounts,

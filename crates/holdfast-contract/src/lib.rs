@@ -12,6 +12,7 @@ mod decode;
 mod events;
 mod field;
 mod identity;
+pub mod identity_template;
 mod import;
 mod inert;
 mod kind;

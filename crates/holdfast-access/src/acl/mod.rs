@@ -16,7 +16,8 @@ mod load;
 pub use load::{acl_of, acl_of_caller, acl_with};
 
 use crate::policy::{Capability, CapabilitySet, Inputs, Policy, Rule};
-use crate::policy::{Constraints, ControlGroup, Missing, Rank, Substitution, fold};
+use crate::policy::{Constraints, ControlGroup, Missing, Rank, fold};
+use holdfast_contract::identity_template::Substitution;
 use holdfast_contract::pattern::matches;
 use holdfast_contract::{Fields, Identity, Route};
 use holdfast_types::CanonPath;

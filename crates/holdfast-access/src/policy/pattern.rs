@@ -6,7 +6,7 @@
 //! A pattern with templates is resolved for each caller. If the caller has no usable value, a rule that grants matches
 //! nothing, and a rule that denies applies to every path that some value could have produced.
 
-use super::template::{Substitution, Template, TemplateError};
+use holdfast_contract::identity_template::{Substitution, Template, TemplateError};
 use holdfast_types::CanonPath;
 use std::cmp::Ordering;
 

@@ -1,7 +1,7 @@
 //! The roles of a roleset or static account, on each resource.
 
+use super::labelled_lists::labelled_lists;
 use data_encoding::BASE64_MIME;
-use holdfast_access::labelled_lists;
 use holdfast_barrier::{FormatGate, TxnError};
 use holdfast_connectors::google::Resource;
 use holdfast_contract::{Context, Refusal};

@@ -15,6 +15,7 @@ mod bindings;
 mod config;
 mod import;
 mod key;
+mod labelled_lists;
 mod roleset;
 mod token_key;
 mod upstream;

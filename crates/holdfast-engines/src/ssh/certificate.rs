@@ -5,10 +5,10 @@ use super::key::{private_text, public_key};
 use super::principals::principals;
 use super::role::{self, Role};
 use crate::support::fields::{ROLE, duration, list, map, number, secret, text};
+use crate::support::identity_template;
 use crate::support::input::text_map;
 use crate::support::new_key::{generate, key_type};
 use data_encoding::{BASE64, HEXLOWER};
-use holdfast_access::templates;
 use holdfast_contract::{
     Call, Context, Field, Fields, Identity, Method, Refusal, Reply, Route, join,
 };
@@ -281,13 +281,15 @@ fn extensions(
     }
     let mut filled = role.default_extensions.clone();
     if role.default_extensions_template {
-        filled.retain(|_, value| match templates::fill(value, identity, &[]) {
-            Some(text) => {
-                *value = text;
-                true
-            }
-            None => false,
-        });
+        filled.retain(
+            |_, value| match identity_template::fill(value, identity, &[]) {
+                Some(text) => {
+                    *value = text;
+                    true
+                }
+                None => false,
+            },
+        );
     }
     let complete = filled.len() == role.default_extensions.len();
     Ok((filled, complete))

@@ -1,8 +1,8 @@
 //! The users and hosts that a role allows.
 
 use super::role::Role;
+use crate::support::identity_template;
 use crate::support::input::texts;
-use holdfast_access::templates;
 use holdfast_contract::{Fields, Identity, Refusal};
 
 /// Characters of identity values that could name more users or hosts than one.
@@ -17,12 +17,13 @@ fn filled(entries: &[String], is_template: bool, identity: Option<&Identity>) ->
     let mut names = Vec::new();
     for entry in entries {
         // Beside other text, a list would escape it: `ops-` and `a,root` give `root`.
-        if templates::is_administered_value(entry) {
-            let list = templates::fill(entry, identity, FORBIDDEN_IN_LIST).unwrap_or_default();
+        if identity_template::is_administered_value(entry) {
+            let list =
+                identity_template::fill(entry, identity, FORBIDDEN_IN_LIST).unwrap_or_default();
             let listed = list.split(',').map(str::trim);
             names.extend(listed.filter(|name| !name.is_empty()).map(str::to_owned));
         } else {
-            names.extend(templates::fill(entry, identity, FORBIDDEN));
+            names.extend(identity_template::fill(entry, identity, FORBIDDEN));
         }
     }
     names

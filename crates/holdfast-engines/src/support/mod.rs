@@ -2,6 +2,7 @@
 
 pub(crate) mod cloud;
 pub(crate) mod fields;
+pub(crate) mod identity_template;
 pub(crate) mod import;
 pub(crate) mod incomplete;
 pub(crate) mod input;

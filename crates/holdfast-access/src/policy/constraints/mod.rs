@@ -6,7 +6,7 @@
 use super::capability::Capability;
 use super::control_group::Control;
 use super::key_filter::KeyFilter;
-use super::template::{Substitution, Template};
+use holdfast_contract::identity_template::{Substitution, Template};
 use holdfast_contract::{Field, Fields, Place, Route, value_of};
 use serde_json::Value as Json;
 use std::time::Duration;

@@ -6,7 +6,7 @@ use super::control_group;
 use super::index::RuleIndex;
 use super::key_filter::KeyFilter;
 use super::pattern::{Pattern, PatternError, PatternTemplate};
-use super::template::Substitution;
+use holdfast_contract::identity_template::Substitution;
 use holdfast_hcl::{self as syntax, Member, Node, SyntaxError};
 use holdfast_types::limits::{POLICY_PATHS_MAX, POLICY_TEXT_BYTES_MAX};
 use holdfast_types::parse_duration;

@@ -6,9 +6,9 @@
 //! unusual place.
 
 use super::role::Role;
+use crate::support::identity_template;
 use der::asn1::{Any, Ia5String, ObjectIdentifier};
 use der::{Decode, Tag};
-use holdfast_access::templates;
 use holdfast_contract::pattern::matches;
 use holdfast_contract::{Context, Refusal, contains_networks};
 use std::collections::BTreeSet;
@@ -268,7 +268,7 @@ impl<'a> Rules<'a> {
         let filled = |list: &[String], template: bool| -> Vec<String> {
             let fill = |text: &String| {
                 if template {
-                    templates::fill(text, identity, FORBIDDEN)
+                    identity_template::fill(text, identity, FORBIDDEN)
                 } else {
                     Some(text.clone())
                 }

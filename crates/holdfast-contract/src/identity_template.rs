@@ -2,7 +2,7 @@
 //!
 //! Values are inserted as literals. A value that could act as a pattern is not used; see [`Template::fill`].
 
-use holdfast_contract::{Group, Identity};
+use crate::{Group, Identity};
 use std::cell::Cell;
 
 /// Maximum number of bytes that identity templates insert into all policies of one caller.
@@ -14,20 +14,20 @@ const SEGMENTS_MAX: usize = 32;
 
 /// The values of a caller, with a limit on the bytes that are inserted. A value beyond the limit counts as missing, so a
 /// rule that grants matches nothing and a rule that denies applies.
-pub(crate) struct Substitution<'a> {
+pub struct Substitution<'a> {
     identity: Option<&'a Identity>,
     bytes_left: Cell<usize>,
 }
 
 impl<'a> Substitution<'a> {
-    pub(crate) const fn for_policies(identity: Option<&'a Identity>) -> Self {
+    pub const fn for_policies(identity: Option<&'a Identity>) -> Self {
         Self {
             identity,
             bytes_left: Cell::new(POLICY_BYTES_MAX),
         }
     }
 
-    pub(crate) const fn for_setting(identity: Option<&'a Identity>) -> Self {
+    pub const fn for_setting(identity: Option<&'a Identity>) -> Self {
         Self {
             identity,
             bytes_left: Cell::new(SETTING_BYTES_MAX),
@@ -35,7 +35,7 @@ impl<'a> Substitution<'a> {
     }
 
     /// Whether no template has a value.
-    pub(crate) const fn is_empty(&self) -> bool {
+    pub const fn is_empty(&self) -> bool {
         self.identity.is_none()
     }
 
@@ -49,7 +49,7 @@ impl<'a> Substitution<'a> {
 
 /// A text with templates.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Template {
+pub struct Template {
     /// Each selector with the text before it.
     parts: Vec<(String, Selector, Segments)>,
     /// The text after the last selector.
@@ -110,7 +110,7 @@ pub struct TemplateError;
 
 impl Template {
     /// Parses a text. `None` if it contains no template.
-    pub(crate) fn parse(text: &str) -> Result<Option<Self>, TemplateError> {
+    pub fn parse(text: &str) -> Result<Option<Self>, TemplateError> {
         let mut parts = Vec::new();
         let mut rest = text;
         while let Some((before, after)) = rest.split_once("{{") {
@@ -138,7 +138,7 @@ impl Template {
 
     /// Lets an administrator's value before the final glob of a pattern be a path. It then names a part of the subtree
     /// that its first segment would name.
-    pub(crate) fn allow_subtree(&mut self) {
+    pub fn allow_subtree(&mut self) {
         if let Some((_, selector, segments @ Segments::Unspecified)) = self.parts.last_mut()
             && selector.is_administered()
             && matches!(self.tail.as_str(), "/*" | "*")
@@ -148,14 +148,14 @@ impl Template {
     }
 
     /// Whether the whole text is one value that only the identity API writes.
-    pub(crate) fn is_administered_value(&self) -> bool {
+    pub fn is_administered_value(&self) -> bool {
         self.tail.is_empty()
             && matches!(&self.parts[..], [(before, selector, _)] if before.is_empty() && selector.is_administered())
     }
 
     /// The text in pieces, with the caller's values. A piece is `None` where the caller has no value, or one that is
     /// empty or contains a control character or one of the `forbidden` characters.
-    pub(crate) fn fill<'a>(
+    pub fn fill<'a>(
         &'a self,
         values: &'a Substitution<'a>,
         forbidden: &'static [char],
@@ -171,7 +171,7 @@ impl Template {
     }
 
     /// The text with the same replacement for every template, or for each of its segments.
-    pub(crate) fn with_each(&self, replacement: &str) -> String {
+    pub fn with_each(&self, replacement: &str) -> String {
         let parts = self.parts.iter();
         let pieces = parts.map(|(before, _, segments)| match segments {
             Segments::Exactly(count) => format!("{before}{}", vec![replacement; *count].join("/")),
@@ -281,7 +281,7 @@ fn only<T>(mut items: impl Iterator<Item = T>) -> Option<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_contract::Alias;
+    use crate::Alias;
 
     fn pairs(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
         let owned = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());

@@ -7,7 +7,7 @@ use holdfast_hcl::{Member, Node, read};
 ///
 /// # Errors
 /// When the text has a syntax error or contains anything else.
-pub fn labelled_lists(
+pub(super) fn labelled_lists(
     text: &str,
     kind: &str,
     list: &str,
