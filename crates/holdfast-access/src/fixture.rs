@@ -294,6 +294,7 @@ pub(crate) fn evaluate(
         client: &Client::default(),
         kinds: &Kinds::new(Vec::new()),
         modules: &no_modules,
+        new_host: |_| unreachable!("no engine is mounted"),
         settings: &holdfast_contract::NodeSettings::DEFAULT,
         lookups: &mut Lookups::default(),
         denies: &|_| false,

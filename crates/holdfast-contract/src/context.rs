@@ -1,6 +1,7 @@
 //! The context in which a handler runs.
 
 use crate::call::Client;
+use crate::host::{Host, NewHost};
 use crate::identity::Identity;
 use crate::kind::Kinds;
 use crate::login::Lockout;
@@ -67,6 +68,8 @@ pub struct Context<'a> {
     pub kinds: &'a Kinds,
     /// The hardware security modules that this node can use, in lookups.
     pub modules: &'a Arc<dyn KeyModules>,
+    /// See [`Context::host`].
+    pub new_host: NewHost,
     /// What the configuration of this node allows.
     pub settings: &'a NodeSettings,
     /// The lookups of this request.
@@ -182,6 +185,11 @@ impl Context<'_> {
         self.lookups.once(name, || make(txn))
     }
 
+    /// The server's services for this mount.
+    pub fn host(&mut self) -> Box<dyn Host + '_> {
+        (self.new_host)(self.on_mount(self.mount))
+    }
+
     /// The same context on another mount, to renew or revoke leases and tokens that the mount issued.
     pub fn on_mount<'b>(&'b mut self, mount: &'b MountEntry) -> Context<'b> {
         Context {
@@ -193,6 +201,7 @@ impl Context<'_> {
             client: self.client,
             kinds: self.kinds,
             modules: self.modules,
+            new_host: self.new_host,
             settings: self.settings,
             lookups: self.lookups,
             denies: self.denies,

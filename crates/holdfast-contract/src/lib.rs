@@ -11,6 +11,7 @@ mod context;
 mod decode;
 mod events;
 mod field;
+mod host;
 mod identity;
 pub mod identity_template;
 mod import;
@@ -37,6 +38,7 @@ pub use decode::{AUTHORIZATION, decode, ignore_refused, ignored_warning, normal_
 pub use events::{Event, Events, MountEvent, News, Notice, Notices, Subscription};
 pub use field::{Field, FieldKind, Place, Sensitivity, Support, Value, join};
 pub use holdfast_keys::{KeyModules, NoModules};
+pub use host::{Host, ManagedResults, ManagedTasks, NewHost, PluginEntry};
 pub use identity::{Alias, Group, Identity};
 pub use import::{Import, described};
 pub use inert::InertFields;

@@ -14,7 +14,7 @@ mod kubernetes;
 mod kv_v1;
 mod kv_v2;
 mod ldap;
-mod managed;
+pub mod managed;
 mod pki;
 mod rabbitmq;
 mod rotation;
@@ -25,8 +25,8 @@ mod tools;
 mod totp;
 mod transit;
 
-pub use database::{database_plugins, plugin_catalog};
-pub use kv_v2::{KvRestore, KvTransfer};
+pub use database::{database_plugins, plugin_catalog, plugin_program};
+pub use kv_v2::{KvRestore, KvTransfer, transfer as kv_transfer};
 pub use managed::MANAGED_KEYS;
 pub use tools::SYS_TOOLS;
 

@@ -12,7 +12,7 @@ use crate::support::new_key;
 use holdfast_barrier::{Appended, FormatGate, Name, Stored};
 use holdfast_contract::{
     BoxFuture, Call, Context, Field, FieldKind, Fields, Guard, InertFields, KeyModules, Lookup,
-    LookupError, Method, Refusal, Reply, Route, Work, mounts,
+    LookupError, ManagedResults, ManagedTasks, Method, Refusal, Reply, Route, Work, mounts,
 };
 use holdfast_keys::{
     Hash, KeyType, ModuleError, ModuleRequest, ModuleTask, PublicKey, RsaPadding, Scheme,
@@ -30,15 +30,6 @@ const NAME_BYTES_MAX: usize = 128;
 const TASKS_MAX: usize = 100;
 
 const NAME: Field = public("name", FieldKind::Name, "Name of the managed key.").in_path();
-
-/// The name of a managed key in requests to engines.
-pub(crate) const MANAGED_KEY_NAME: Field = public(
-    "managed_key_name",
-    FieldKind::Name,
-    "Name of a managed key in an HSM. See `sys/managed-keys`.",
-);
-pub(crate) const MANAGED_KEY_ID: Field =
-    crate::support::fields::refused("managed_key_id", FieldKind::Text, "Use `managed_key_name`.");
 
 const TOKEN_WHY: &str = "The module's section in the node configuration selects the token.";
 const INERT: [Field; 4] = [
@@ -109,14 +100,14 @@ pub static MANAGED_KEYS: &[Route] = &[
 
 /// The record of a managed key.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct ManagedKey {
+pub struct ManagedKey {
     module: String,
     label: String,
     any_mount: bool,
     may_generate: bool,
-    pub(crate) public: PublicKey,
+    pub public: PublicKey,
     /// The hash with which the module decrypts RSA-OAEP; `None` if it does not decrypt with this key.
-    pub(crate) oaep: Option<Hash>,
+    pub oaep: Option<Hash>,
     inert: InertFields,
 }
 
@@ -140,7 +131,7 @@ fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
 }
 
 /// The managed key with this name, if the mount may use it.
-pub(crate) fn find(ctx: &mut Context<'_>, name: &str) -> Result<Arc<ManagedKey>, Refusal> {
+pub fn find(ctx: &mut Context<'_>, name: &str) -> Result<Arc<ManagedKey>, Refusal> {
     let refuse = |what: &str| Err(Refusal::field("managed_key_name", what));
     if ctx.namespace != NamespaceId::ROOT {
         return refuse("is possible only in the root namespace");
@@ -157,54 +148,14 @@ pub(crate) fn find(ctx: &mut Context<'_>, name: &str) -> Result<Arc<ManagedKey>,
     Ok(found)
 }
 
-/// Like [`find`], for a key that the mount already uses.
-pub(crate) fn find_same(
-    ctx: &mut Context<'_>,
-    name: &str,
-    public: &PublicKey,
-) -> Result<Arc<ManagedKey>, Refusal> {
-    let found = find(ctx, name)?;
-    if found.public == *public {
-        return Ok(found);
-    }
-    let text = "the managed key was deleted, and another one has its name now";
-    Err(Refusal::Invalid(text.to_owned()))
-}
-
 /// A task for a managed key.
 #[derive(Clone, PartialEq)]
-pub(crate) struct Task {
+struct Task {
     public: PublicKey,
     request: ModuleRequest,
 }
 
 impl ManagedKey {
-    /// The task to sign a message.
-    pub(crate) fn to_sign(
-        &self,
-        ctx: &Context<'_>,
-        scheme: Scheme,
-        message: &[u8],
-    ) -> Result<Task, Refusal> {
-        let task = self.public.sign_task(scheme, message);
-        let task = task.map_err(|why| Refusal::Invalid(why.to_string()))?;
-        Ok(self.task(ctx, task))
-    }
-
-    /// The task to decrypt what was encrypted with the public key and [`ManagedKey::oaep`].
-    pub(crate) fn to_decrypt(&self, ctx: &Context<'_>, ciphertext: &[u8]) -> Result<Task, Refusal> {
-        let text = "the hardware security module does not decrypt with this key";
-        let hash = self.oaep.ok_or_else(|| Refusal::Invalid(text.to_owned()))?;
-        // The module would be busy with a longer one, and keep others waiting.
-        let bits = self.public.key_type().rsa_bits();
-        if bits != Some(ciphertext.len() * 8) {
-            let text = "the ciphertext does not have the length of the key";
-            return Err(Refusal::Invalid(text.to_owned()));
-        }
-        let ciphertext = ciphertext.to_vec();
-        Ok(self.task(ctx, ModuleTask::Decrypt { hash, ciphertext }))
-    }
-
     fn task(&self, ctx: &Context<'_>, task: ModuleTask) -> Task {
         Task {
             public: self.public.clone(),
@@ -220,7 +171,7 @@ impl ManagedKey {
 }
 
 /// A result for each task. Errors concern only this one.
-pub(crate) type Results<T> = Vec<Result<T, String>>;
+type Results<T> = Vec<Result<T, String>>;
 
 /// Tasks of a request, done one after the other.
 #[derive(Clone)]
@@ -243,7 +194,7 @@ fn failed(why: &ModuleError) -> LookupError {
 }
 
 impl Lookup for Ask {
-    type Answer = Results<Zeroizing<Vec<u8>>>;
+    type Answer = ManagedResults;
     const WORK: Work = Work::Network;
 
     fn run(&self) -> BoxFuture<'_, Result<Self::Answer, LookupError>> {
@@ -282,16 +233,17 @@ fn is_valid(task: &Task, done: &[u8]) -> bool {
 ///
 /// # Errors
 /// [`Refusal::Waiting`], [`Refusal::Upstream`] if a module cannot be used, and when there are too many tasks.
-pub(crate) fn run(
-    ctx: &mut Context<'_>,
-    tasks: Results<Task>,
-) -> Result<Arc<Results<Zeroizing<Vec<u8>>>>, Refusal> {
+pub fn run(ctx: &mut Context<'_>, tasks: ManagedTasks) -> Result<Arc<ManagedResults>, Refusal> {
     if tasks.len() > TASKS_MAX {
         let what = format!("must have at most {TASKS_MAX} items for a key of this type");
         return Err(Refusal::field("batch_input", &what));
     }
     let modules = Arc::clone(ctx.modules);
-    let tasks = Arc::new(tasks);
+    let tasks = tasks.into_iter().map(|item| match item {
+        Ok((name, task)) => find(ctx, &name).map(|key| Ok(key.task(ctx, task))),
+        Err(why) => Ok(Err(why)),
+    });
+    let tasks = Arc::new(tasks.collect::<Result<_, _>>()?);
     ctx.lookup(&Ask { modules, tasks })
 }
 

@@ -2,7 +2,7 @@
 
 /// All layers, from top to bottom, without `holdfast-`. A crate can depend only on those after it. Add new crates here.
 const LAYERS: [&str; 8] = [
-    "libfuzzer fuzz sim holdfast node format0 api request engines auth identity",
+    "libfuzzer fuzz sim holdfast node format0 api request host engines auth identity",
     "cli gameday migrate access lease audit contract",
     // Only these can decrypt.
     "barrier crypto",

@@ -48,7 +48,7 @@ const UNSAFE_HOMES: [&str; 3] = [
 ];
 /// The crates whose timers the simulator controls.
 const SIMULATED: &str =
-    "access barrier consensus contract engines identity lease machine request workload";
+    "access barrier consensus contract engines host identity lease machine request workload";
 /// Tests must wait for a condition. A sleep is allowed only in a polling loop, which checks a deadline within this
 /// many lines.
 const DEADLINE_LINES_NEAR: usize = 10;

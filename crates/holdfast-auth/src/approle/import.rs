@@ -11,7 +11,6 @@ use crate::short;
 use hmac::{Hmac, KeyInit, Mac};
 use holdfast_barrier::{Name, Stored, TxnError};
 use holdfast_contract::{Context, Import, Object, Refusal, check_networks, described};
-use holdfast_lease::{Expiring, reschedule, schedule};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use sha2::Sha256;
@@ -76,13 +75,6 @@ fn link_name(ctx: &Context<'_>, role_key: &str, hmac: &str) -> Name {
     ctx.root().with("imported").with(role_key).with(hmac)
 }
 
-/// The entry in the expiry index for a link, or for all of a role.
-fn entry(ctx: &Context<'_>, path: &str) -> Expiring {
-    Expiring::Records {
-        id: format!("{}/imported/{path}", ctx.mount.id),
-    }
-}
-
 /// The accessor of an imported secret ID, if that is still valid.
 pub(super) fn accessor(
     ctx: &mut Context<'_>,
@@ -110,8 +102,8 @@ pub(super) fn delete_links(ctx: &mut Context<'_>, role: &Role) -> Result<(), Txn
     if role.imported_hmac_key.is_empty() {
         return Ok(());
     }
-    let (what, now_ms) = (entry(ctx, &role.key), ctx.now_ms());
-    schedule(ctx.txn, ctx.namespace, now_ms, &what)
+    let (path, now_ms) = (format!("imported/{}", role.key), ctx.now_ms());
+    ctx.host().expire(&path, None, Some(now_ms))
 }
 
 fn role_of(ctx: &mut Context<'_>, key: &str) -> Result<Option<Arc<Role>>, Refusal> {
@@ -244,9 +236,9 @@ fn put_secret_id(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Re
         }
     }
     let due = |link: &Link| Some(link.expires_ms).filter(|at_ms| *at_ms > 0);
-    let what = entry(ctx, &format!("{role_key}/{}", target.hmac));
+    let path = format!("imported/{role_key}/{}", target.hmac);
     let before = target.link.as_deref().and_then(due);
-    reschedule(ctx.txn, ctx.namespace, before, due(&link), &what)?;
+    ctx.host().expire(&path, before, due(&link))?;
     Ok(ctx.txn.store(&target.name, &link)?)
 }
 

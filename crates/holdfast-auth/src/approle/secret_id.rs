@@ -10,7 +10,6 @@ use holdfast_contract::{
     Call, Context, Refusal, Reply, check_networks, contains_networks, value_of,
 };
 use holdfast_contract::{FieldKind, Value};
-use holdfast_lease::{Expiring, schedule, unschedule};
 use holdfast_types::limits::{TOKEN_META_BYTES_MAX, TOKEN_META_MAX};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json, json};
@@ -84,18 +83,11 @@ fn names(ctx: &Context<'_>, role_key: &str) -> Name {
     ctx.root().with(FOLDER).with(role_key)
 }
 
-/// The entry in the expiry index for a secret ID, or for all of a role.
-fn entry(ctx: &Context<'_>, path: &str) -> Expiring {
-    Expiring::Records {
-        id: format!("{}/secret/{path}", ctx.mount.id),
-    }
-}
-
 /// Makes the leader delete the secret IDs of a deleted role.
 pub(super) fn delete_all(ctx: &mut Context<'_>, role_key: &str) -> Result<(), TxnError> {
-    let what = entry(ctx, role_key);
+    let path = format!("{FOLDER}/{role_key}");
     let now_ms = ctx.now_ms();
-    schedule(ctx.txn, ctx.namespace, now_ms, &what)
+    ctx.host().expire(&path, None, Some(now_ms))
 }
 
 /// The secret ID with this accessor, if it has not expired. One that was destroyed can come back with a snapshot, but not be
@@ -144,8 +136,8 @@ fn remove(
     secret_id: &SecretId,
 ) -> Result<(), TxnError> {
     if secret_id.expires_ms > 0 {
-        let what = entry(ctx, &format!("{role_key}/{accessor}"));
-        unschedule(ctx.txn, ctx.namespace, secret_id.expires_ms, &what)?;
+        let path = format!("{FOLDER}/{role_key}/{accessor}");
+        ctx.host().expire(&path, Some(secret_id.expires_ms), None)?;
     }
     let name = names(ctx, role_key).with(accessor);
     ctx.txn.delete(&name)
@@ -279,8 +271,8 @@ pub(super) fn insert(
         remove(ctx, role_key, accessor, &expired)?;
     }
     if secret_id.expires_ms > 0 {
-        let what = entry(ctx, &format!("{role_key}/{accessor}"));
-        schedule(ctx.txn, ctx.namespace, secret_id.expires_ms, &what)?;
+        let path = format!("{FOLDER}/{role_key}/{accessor}");
+        ctx.host().expire(&path, None, Some(secret_id.expires_ms))?;
     }
     ctx.txn.store(&name, secret_id)
 }

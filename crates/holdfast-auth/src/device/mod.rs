@@ -18,7 +18,6 @@ use crate::fields::{public, text};
 use crate::requests::display_name;
 use authority::{Authority, Subject};
 use code::Code;
-use holdfast_access::tokens;
 use holdfast_barrier::Stored;
 use holdfast_contract::{
     Call, Class, Client, Context, Field, FieldKind, Guard, Issuer, Kind, LastRead, Login, Method,
@@ -356,7 +355,7 @@ fn enroll(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         device.after_restore = ctx.txn.restore_id();
         device.enrolled_ms = ctx.stamp_ms();
         device.expires_ms = next_end_ms(ctx)?;
-        tokens::create_user_root(ctx.txn, ctx.namespace, ctx.mount.id, &name)?;
+        ctx.host().create_user_anchor(&name)?;
     }
     // Repeated requests write nothing, so they cannot delay a revocation.
     if is_new || device.hardware_bound != was_bound {
@@ -487,7 +486,7 @@ fn revoke(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         let credential = credential(ctx, &device);
         ctx.txn
             .end_credential(&credential, device.enrolled_ms, device.expires_ms)?;
-        tokens::revoke_user(ctx.txn, ctx.mount.id, name)?;
+        ctx.host().revoke_user_tokens(name)?;
     }
     delete(ctx, name, &device)?;
     Ok(Reply::none())

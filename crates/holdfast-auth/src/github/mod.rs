@@ -194,6 +194,6 @@ fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusa
             "policies do not match those of the login, not renewing",
         ));
     }
-    holdfast_identity::update_groups(ctx, &issuer.alias, &verified.groups)?;
+    ctx.host().update_groups(&issuer.alias, &verified.groups)?;
     Ok(verified.settings)
 }

@@ -365,7 +365,7 @@ fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusa
         return Err(refused("the directory does not have the user any more"));
     }
     let (settings, groups) = rights(ctx, &config, &found, &issuer.proof)?;
-    holdfast_identity::update_groups(ctx, &issuer.alias, &groups)?;
+    ctx.host().update_groups(&issuer.alias, &groups)?;
     if settings.policies != issuer.policies {
         return Err(refused("policies have changed, not renewing"));
     }

@@ -4,7 +4,6 @@
 //! passwords, and the next request finishes the same rotation.
 
 use super::config::Config;
-use holdfast_access::passwords;
 use holdfast_barrier::{FormatGate, TxnError};
 use holdfast_connectors::ldap::{Connection, Error, Passwords};
 use holdfast_contract::{BoxFuture, Call, Context, Lookup, LookupError, Refusal, Reply, Work};
@@ -56,7 +55,7 @@ pub(super) fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refu
     let mut config = Config::clone(&known);
     let reply = if config.next_bindpass.is_empty() {
         let policy = config.password_policy();
-        let generated = passwords::generate(ctx.txn, ctx.namespace, &policy);
+        let generated = ctx.host().generate_password(&policy);
         let password = generated.map_err(|why| match why {
             Refusal::NotFound => Refusal::field("password_policy", "does not exist"),
             other => other,

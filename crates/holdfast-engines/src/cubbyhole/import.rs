@@ -5,7 +5,6 @@
 
 use crate::support::object;
 use crate::support::place::segments;
-use holdfast_access::tokens::key_of_accessor;
 use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{Context, Import, Object, Refusal, described};
 use holdfast_types::CanonPath;
@@ -53,7 +52,7 @@ fn place(ctx: &mut Context<'_>, key: &str) -> Result<Option<Place>, Refusal> {
     let Some((accessor, path)) = key.split_once('/').filter(|(_, path)| is_secret(path)) else {
         return Err(Refusal::field("key", "must be an accessor and a path"));
     };
-    let Some(token) = key_of_accessor(ctx.txn, ctx.namespace, accessor)? else {
+    let Some(token) = ctx.host().token_key(accessor)? else {
         return Ok(None);
     };
     let cubbyhole = ctx.root().with(token);

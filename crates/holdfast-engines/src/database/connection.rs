@@ -1,13 +1,12 @@
 //! `config/{name}`: connections to databases.
 
 use super::settings::{Connection, check_supported};
-use super::{ROTATE, database_plugins, plugin_catalog, root_rotation, upstream};
+use super::{ROTATE, database_plugins, root_rotation, upstream};
 use crate::support::storage::Collection;
 use crate::support::{incomplete, password};
 use holdfast_barrier::{FormatGate, ScanGuard};
 use holdfast_connectors::database::Server;
 use holdfast_contract::{Call, Context, Fields, Refusal, Reply, ignored_warning};
-use holdfast_lease::{jobs, leases};
 use holdfast_types::NamespaceId;
 use serde_json::json;
 use std::sync::Arc;
@@ -90,7 +89,7 @@ pub(super) fn forget(ctx: &mut Context<'_>, name: &str) -> Result<(), Refusal> {
         return Ok(());
     };
     root_rotation::stop(ctx, name)?;
-    if !leases::need_settings(ctx.txn, ctx.namespace, ctx.mount.id)? {
+    if !ctx.host().has_leases()? {
         ALL.delete(ctx, name)?;
         return Ok(());
     }
@@ -98,7 +97,7 @@ pub(super) fn forget(ctx: &mut Context<'_>, name: &str) -> Result<(), Refusal> {
     found.deleted = true;
     ALL.store(ctx, name, &found)?;
     let at_ms = ctx.now_ms().saturating_add(DELETED_CHECK_MS);
-    jobs::run_by(ctx.txn, ctx.namespace, ctx.mount.id, ROTATE, at_ms)?;
+    ctx.host().run_job_by(ROTATE, at_ms)?;
     Ok(())
 }
 
@@ -110,7 +109,7 @@ pub(super) fn erase_deleted(ctx: &mut Context<'_>) -> Result<Option<u64>, Refusa
         if !found.is_some_and(|connection| connection.deleted) {
             continue;
         }
-        if !leases::need_settings(ctx.txn, ctx.namespace, ctx.mount.id)? {
+        if !ctx.host().has_leases()? {
             ALL.delete(ctx, &name)?;
         } else {
             needed = Some(ctx.now_ms().saturating_add(DELETED_CHECK_MS));
@@ -192,8 +191,8 @@ fn plugin_version(
     }
     let version = fields.text("plugin_version");
     let version = version.unwrap_or(&stored.plugin_version);
-    if let Some(found) = plugin_catalog::choose(ctx, name, version)? {
-        return Ok(found.version);
+    if let Some(found) = ctx.host().plugin_version(name, version)? {
+        return Ok(found);
     }
     let why = if name.is_empty() {
         "empty plugin name"

@@ -22,6 +22,7 @@ mod static_role;
 mod upstream;
 
 pub use settings::database_plugins;
+pub use upstream::plugin_program;
 
 use crate::rotation;
 use crate::rotation::static_role::{credentials, rotate};

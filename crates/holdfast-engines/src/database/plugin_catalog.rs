@@ -3,9 +3,9 @@
 //! Nothing here is in a node's memory. A node compares the revision of its process with the
 //! catalog's before each task, so a change applies to all nodes with the transaction.
 
-use super::database_plugins;
+use super::{database_plugins, plugin_program};
 use holdfast_barrier::{FormatGate, Name, ScanGuard, Stored};
-use holdfast_contract::{BoxFuture, Context, Lookup, LookupError, Refusal, Work};
+use holdfast_contract::{BoxFuture, Context, Lookup, LookupError, PluginEntry, Refusal, Work};
 use holdfast_types::{Class, NamespaceId, uuid_v4};
 use semver::Version;
 use serde::{Deserialize, Serialize};
@@ -25,22 +25,11 @@ const COMMAND_BYTES_MAX: usize = 32 * 1024;
 #[derive(Serialize, Deserialize)]
 struct Plugin {
     /// Sorted: the one without a version, then from the lowest to the highest.
-    versions: Vec<Registration>,
+    versions: Vec<PluginEntry>,
 }
 
 impl Stored for Plugin {
     const VERSION: u8 = 1;
-}
-
-/// See [`Program`].
-#[derive(Serialize, Deserialize)]
-struct Registration {
-    version: String,
-    command: String,
-    sha256: String,
-    args: Vec<String>,
-    env: Vec<String>,
-    revision: String,
 }
 
 /// Starts a plugin on this node. The answer is the version that it reports.
@@ -101,16 +90,8 @@ fn versions(ctx: &mut Context<'_>, name: &str) -> Result<Vec<Program>, Refusal> 
     let Some(plugin) = ctx.txn.load::<Plugin>(&folder().with(name))? else {
         return Ok(Vec::new());
     };
-    let programs = plugin.versions.iter().map(|stored| Program {
-        name: name.to_owned(),
-        version: stored.version.clone(),
-        command: stored.command.clone(),
-        sha256: stored.sha256.clone(),
-        args: stored.args.clone(),
-        env: stored.env.clone(),
-        revision: stored.revision.clone(),
-    });
-    Ok(programs.collect())
+    let entries = plugin.versions.iter().cloned();
+    Ok(entries.map(|entry| plugin_program(name, entry)).collect())
 }
 
 fn store(ctx: &mut Context<'_>, name: &str, mut programs: Vec<Program>) -> Result<(), Refusal> {
@@ -119,16 +100,19 @@ fn store(ctx: &mut Context<'_>, name: &str, mut programs: Vec<Program>) -> Resul
         return Ok(ctx.txn.delete(&name)?);
     }
     programs.sort_by_key(|program| parse_version(&program.version));
-    let versions = programs.into_iter().map(|program| Registration {
+    let versions = programs.into_iter().map(entry).collect();
+    Ok(ctx.txn.store(&name, &Plugin { versions })?)
+}
+
+pub fn entry(program: Program) -> PluginEntry {
+    PluginEntry {
         version: program.version,
         command: program.command,
         sha256: program.sha256,
         args: program.args,
         env: program.env,
         revision: program.revision,
-    });
-    let versions = versions.collect();
-    Ok(ctx.txn.store(&name, &Plugin { versions })?)
+    }
 }
 
 fn new_revision(ctx: &Context<'_>) -> String {
@@ -148,7 +132,7 @@ pub fn find(ctx: &mut Context<'_>, name: &str, version: &str) -> Result<Option<P
 }
 
 /// Like [`find`], but an empty version falls back to the highest.
-pub(super) fn choose(
+pub fn choose(
     ctx: &mut Context<'_>,
     name: &str,
     version: &str,

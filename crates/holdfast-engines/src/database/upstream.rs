@@ -1,11 +1,12 @@
 //! Questions to databases, through a built-in driver or an external plugin.
 
-use super::plugin_catalog;
 use super::role::Account;
 use super::settings::Connection;
-use holdfast_connectors::database::plugin::{Database, NewAccount};
+use holdfast_connectors::database::plugin::{Database, NewAccount, Program};
 use holdfast_connectors::database::{Action, Error, Server, Task, Warning};
-use holdfast_contract::{BoxFuture, Context, Lookup, LookupError, Refusal, Reply, Work};
+use holdfast_contract::{
+    BoxFuture, Context, Lookup, LookupError, PluginEntry, Refusal, Reply, Work,
+};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
@@ -31,7 +32,8 @@ impl Target {
         }
         let (name, version) = (&connection.plugin_name, &connection.plugin_version);
         // Not `Invalid`: a rotation would conclude that no earlier attempt has changed the password.
-        let program = plugin_catalog::find(ctx, name, version)?.ok_or_else(|| {
+        let found = ctx.host().plugin(name, version)?;
+        let program = found.map(|entry| plugin_program(name, entry)).ok_or_else(|| {
             Refusal::Upstream(format!(
                 "plugin not found in the catalog: {name}; register it again, or change the connection's plugin_version"
             ))
@@ -203,4 +205,17 @@ fn perform(
     };
     let answer = ctx.lookup(&change)?;
     Ok((*answer).clone())
+}
+
+/// The program that an entry of the plugin catalog describes.
+pub fn plugin_program(name: &str, entry: PluginEntry) -> Program {
+    Program {
+        name: name.to_owned(),
+        version: entry.version,
+        command: entry.command,
+        sha256: entry.sha256,
+        args: entry.args,
+        env: entry.env,
+        revision: entry.revision,
+    }
 }

@@ -18,7 +18,6 @@ use data_encoding::HEXLOWER;
 use holdfast_barrier::{ScanGuard, Stored};
 use holdfast_connectors::google::{Resource, email_of};
 use holdfast_contract::{Call, Context, Field, FieldKind, Refusal, Reply};
-use holdfast_lease::jobs;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;
@@ -98,7 +97,7 @@ pub(super) fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Roles
 fn store(ctx: &mut Context<'_>, name: &str, roleset: &Roleset) -> Result<(), Refusal> {
     if let Some(at_ms) = roleset.due_ms() {
         let at_ms = at_ms.max(ctx.now_ms());
-        jobs::run_by(ctx.txn, ctx.namespace, ctx.mount.id, CLEAN, at_ms)?;
+        ctx.host().run_job_by(CLEAN, at_ms)?;
     } else if roleset.current.is_none() {
         return ALL.delete(ctx, name);
     }

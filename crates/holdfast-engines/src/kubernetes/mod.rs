@@ -19,7 +19,6 @@ use holdfast_barrier::Stored;
 use holdfast_connectors::http::is_ca_pem;
 use holdfast_connectors::kubernetes::Cluster;
 use holdfast_contract::{Call, Class, Context, Kind, Method, Refusal, Reply, Route};
-use holdfast_lease::leases;
 use holdfast_types::NamespaceId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -196,7 +195,7 @@ fn check(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 
 /// Refused while there are leases: without the settings, their accounts could not be deleted.
 fn delete(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    if leases::need_settings(ctx.txn, ctx.namespace, ctx.mount.id)? {
+    if ctx.host().has_leases()? {
         let text = "revoke the leases of this mount first; they need the configuration";
         return Err(Refusal::Invalid(text.to_owned()));
     }

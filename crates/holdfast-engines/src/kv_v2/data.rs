@@ -6,7 +6,6 @@ use super::record::{Deletion, SecretRecord, VERSIONS_MAX, VersionRecord, Written
 use super::{check_and_set, inherited, merge_patch, names, response, rotation};
 use crate::support::object;
 use crate::support::place::{readable, writable};
-use crate::sync;
 use holdfast_contract::{Call, Context, Object, Refusal, Reply, SecretRead};
 use serde_json::Value as Json;
 use std::sync::Arc;
@@ -174,7 +173,7 @@ pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
 pub(super) fn deleted(ctx: &mut Context<'_>, call: &Call, path: &str) -> Result<Reply, Refusal> {
     let with_copies = call.fields.boolean("delete_copies") == Some(true);
     Ok(Reply {
-        warnings: sync::on_delete(ctx, path, with_copies)?,
+        warnings: ctx.host().secret_deleted(path, with_copies)?,
         ..Reply::none()
     })
 }

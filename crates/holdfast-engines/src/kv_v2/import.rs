@@ -220,7 +220,7 @@ fn remove(ctx: &mut Context<'_>, key: &str) -> Result<(), Refusal> {
         ctx.txn.delete(&name)?;
     }
     crate::rotation::delete::<KvRotation>(ctx, path)?;
-    let copies = crate::sync::on_delete(ctx, path, false)?.len();
+    let copies = ctx.host().secret_deleted(path, false)?.len();
     if copies > 0 {
         tracing::warn!(mount = %ctx.mount.id, copies, "migration removes a secret whose synced copies stay");
     }

@@ -32,7 +32,7 @@ mod record;
 mod response;
 mod rotation;
 mod subkeys;
-mod transfer;
+pub mod transfer;
 mod versions;
 
 pub(crate) use data::{latest, read_of};

@@ -5,17 +5,17 @@
 
 use super::config::MountConfig;
 use super::fields::PATH;
-use super::{ROTATE, data, names, transfer};
+use super::{ROTATE, data, names};
 use crate::rotation::{self, Credential, Rotating, Rotation};
 use crate::support::fields::{joined, secret, text};
 use crate::support::place::writable;
 use crate::support::storage::Collection;
 use crate::support::{input, object, password};
-use holdfast_access::Capability;
 use holdfast_barrier::Stored;
 use holdfast_connectors::http::{self, Request};
 use holdfast_contract::{
-    BoxFuture, Call, Context, Field, Lookup, LookupError, Object, Refusal, Reply, SecretRead, Work,
+    BoxFuture, Call, Context, Field, Lookup, LookupError, Object, Operation, Refusal, Reply,
+    SecretRead, Work,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -208,7 +208,7 @@ pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
 
 pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (fields, path) = (&call.fields, writable(call)?);
-    check_right(ctx, path, Capability::Read, Object::new())?;
+    check_right(ctx, path, Operation::Read, Object::new())?;
     let known = load(ctx, call)?;
     let is_new = known.is_none();
     let mut record = known.unwrap_or_default();
@@ -242,7 +242,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     check_right(
         ctx,
         path,
-        Capability::Update,
+        Operation::Write,
         object::of([("data", rotated.into())]),
     )?;
     value(ctx, path, &record.key)?;
@@ -257,10 +257,10 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
 fn check_right(
     ctx: &mut Context<'_>,
     path: &str,
-    needed: Capability,
+    needed: Operation,
     body: Object,
 ) -> Result<(), Refusal> {
-    if transfer::allows_on_data(ctx, path, needed, body)? {
+    if ctx.host().allows(needed, &format!("data/{path}"), body)? {
         return Ok(());
     }
     let text = "a rotation requires the rights to read and update the secret itself, without a code, an approval or wrapping, and parameter constraints that allow a generated value";

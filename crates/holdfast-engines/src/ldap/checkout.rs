@@ -7,7 +7,6 @@ use crate::support::object;
 use holdfast_contract::{
     Call, Caller, Context, Field, FollowUp, Lease, NewLease, Object, Refusal, Reply,
 };
-use holdfast_lease::{LeaseId, jobs, leases};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;
@@ -125,14 +124,10 @@ fn lease(ctx: &mut Context<'_>, account: &Account) -> Result<Option<Arc<Lease>>,
     let Some(borrower) = &account.borrower else {
         return Ok(None);
     };
-    let id = LeaseId {
-        mount: ctx.mount.id,
-        path: borrower.lease.clone(),
-    };
-    if id.path.is_empty() {
+    if borrower.lease.is_empty() {
         return Ok(None);
     }
-    Ok(leases::load(ctx.txn, ctx.namespace, &id)?)
+    Ok(ctx.host().lease(&borrower.lease)?)
 }
 
 /// Ends the leases of check-outs. The pipeline then calls [`revoke`] for each. The job takes back accounts without a lease.
@@ -146,14 +141,13 @@ fn take(ctx: &mut Context<'_>, call: &Call, from_anyone: bool) -> Result<Reply, 
                 // The directory may not accept the last one.
                 account.choose_again(ctx, &config)?;
             }
-            let id = LeaseId::of(&lease);
-            leases::end(ctx.txn, ctx.namespace, &id)?;
-            ended.push((id.mount, id.path));
+            ctx.host().end_lease(&lease.path)?;
+            ended.push((lease.mount, lease.path.clone()));
         } else {
             account.password.clear();
             account.borrower = None;
             let now_ms = ctx.now_ms();
-            jobs::run_by(ctx.txn, ctx.namespace, ctx.mount.id, JOB, now_ms)?;
+            ctx.host().run_job_by(JOB, now_ms)?;
         }
         library::store_account(ctx, &name, &account)?;
         names.push(name);
@@ -210,14 +204,11 @@ fn find_imported(ctx: &mut Context<'_>, set: &str, borrower: &mut Borrower) -> R
     if !borrower.id.starts_with(IMPORTED) || !borrower.lease.is_empty() {
         return Ok(());
     }
-    let (mount, directory) = (ctx.mount.id, format!("library/{set}/check-out/"));
-    let names = leases::list(ctx.txn, ctx.namespace, mount, &directory)?;
+    let directory = format!("library/{set}/check-out/");
+    let names = ctx.host().list_leases(&directory)?;
     for name in names {
-        let id = LeaseId {
-            mount,
-            path: format!("{directory}{name}"),
-        };
-        let load = |ctx: &mut Context<'_>| Ok(leases::load(ctx.txn, ctx.namespace, &id)?);
+        let path = format!("{directory}{name}");
+        let load = |ctx: &mut Context<'_>| Ok(ctx.host().lease(&path)?);
         if let Some(lease) = ctx.unverified(load)?
             && let LeaseData::CheckOut(out) = lease.data()?
             && out.id == borrower.id

@@ -13,7 +13,6 @@ use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, InertFields, NewLease, Object, Refusal, Reply,
 };
 use holdfast_keys::{check_ca_pem, check_client_pem};
-use holdfast_lease::{jobs, leases};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -436,7 +435,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
 
 /// Deletes the settings, unless they are needed to end leases.
 pub(super) fn delete(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    if leases::need_settings(ctx.txn, ctx.namespace, ctx.mount.id)? {
+    if ctx.host().has_leases()? {
         let text = "the settings are needed to remove accounts with a lease; revoke the leases of this mount first";
         return Err(Refusal::Invalid(text.to_owned()));
     }
@@ -459,7 +458,7 @@ pub(super) fn rotate(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> 
     CONFIG.store(ctx, &config)?;
     // If this node dies now, the job continues.
     let at_ms = ctx.now_ms().saturating_add(RETRY_MS);
-    jobs::run_by(ctx.txn, ctx.namespace, ctx.mount.id, JOB, at_ms)?;
+    ctx.host().run_job_by(JOB, at_ms)?;
     Ok(Reply::again())
 }
 

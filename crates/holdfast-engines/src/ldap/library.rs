@@ -14,7 +14,6 @@ use crate::support::named::Named;
 use crate::support::storage::{Collection, Singleton};
 use holdfast_barrier::{ScanGuard, Stored};
 use holdfast_contract::{Call, Context, Field, Refusal, Reply, normal_name};
-use holdfast_lease::jobs;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;
@@ -217,7 +216,7 @@ impl Named for Set {
         if !new.is_empty() {
             // The new passwords are committed first. If this node dies then, the job sets them.
             let at_ms = ctx.now_ms().saturating_add(RETRY_MS);
-            jobs::run_by(ctx.txn, ctx.namespace, ctx.mount.id, JOB, at_ms)?;
+            ctx.host().run_job_by(JOB, at_ms)?;
             return Ok(Reply::again());
         }
         let errors = set_first_passwords(ctx, &config, &set.accounts)?;

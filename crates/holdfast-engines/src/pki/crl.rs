@@ -20,7 +20,6 @@ use der::Sequence;
 use der::asn1::Uint;
 use holdfast_barrier::{Name, ScanGuard, Stored};
 use holdfast_contract::{Context, FollowUp, Refusal, Reply, SharedStep};
-use holdfast_lease::jobs;
 use holdfast_types::limits::{RECORD_PLAINTEXT_BYTES_MAX, TXN_BYTES_MAX};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -321,7 +320,7 @@ fn mark_outdated(ctx: &mut Context<'_>, signer: &str) -> Result<(), Refusal> {
 /// Tells operators too, because the client may not show warnings, as with ACME.
 fn report_outdated(ctx: &mut Context<'_>, signer: &str, error: &str) -> Result<(), Refusal> {
     tracing::error!(mount = %ctx.mount.id, error, "cannot build a crl");
-    jobs::report_failure(ctx.txn, ctx.namespace, ctx.mount.id, JOB, error)?;
+    ctx.host().report_job_failure(JOB, error)?;
     mark_outdated(ctx, signer)
 }
 
@@ -337,7 +336,7 @@ fn build(
         Some(warning) if !was_outdated => report_outdated(ctx, &publisher.signer, warning)?,
         None if was_outdated => {
             let now_ms = ctx.now_ms();
-            jobs::run_by(ctx.txn, ctx.namespace, ctx.mount.id, JOB, now_ms)?;
+            ctx.host().run_job_by(JOB, now_ms)?;
         }
         _ => {}
     }

@@ -19,11 +19,11 @@ use super::x509::{
     RawName, RsaOptions, Signer, Template, authority_key_id, encoded, extension, key_id,
     not_after_s, raw_name, raw_subject, serial_of,
 };
-use crate::managed::{MANAGED_KEY_ID, MANAGED_KEY_NAME};
 use crate::support::fields::{
     all_inert, duration, flag, in_path, inert, joined, list, number, text,
 };
 use crate::support::input::{texts, updated};
+use crate::support::managed::{MANAGED_KEY_ID, MANAGED_KEY_NAME};
 use der::asn1::{OctetString, SetOfVec};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, Guard, Method, Object, Refusal, Reply, Route,

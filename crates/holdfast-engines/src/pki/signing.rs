@@ -1,7 +1,7 @@
 //! The keys of issuers, as certificates, revocation lists and OCSP responses need them.
 
 use super::x509::{encoded, public_key};
-use crate::managed::{self, MANAGED_KEY_NAME};
+use crate::support::managed::{self, MANAGED_KEY_NAME};
 use der::Decode;
 use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{BoxFuture, Context, Fields, Lookup, LookupError, Refusal, Work};
@@ -153,8 +153,8 @@ impl SigningKey {
             }
             Self::Managed(stored) => {
                 let key = managed::find_same(ctx, &stored.name, &stored.public)?;
-                let task = key.to_sign(ctx, scheme, message)?;
-                match managed::run(ctx, vec![Ok(task)])?.first() {
+                let task = key.to_sign(scheme, message)?;
+                match ctx.host().use_managed_keys(vec![Ok(task)])?.first() {
                     Some(Ok(signature)) => Ok(signature.to_vec()),
                     Some(Err(why)) => Err(Refusal::Upstream(why.clone())),
                     None => Err(Refusal::Internal("no result")),

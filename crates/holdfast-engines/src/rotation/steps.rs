@@ -4,7 +4,6 @@ use super::safeguards::Event;
 use super::{Credential, Rotating, Rotation, Stage, consumers};
 use holdfast_barrier::{ScanGuard, Tally};
 use holdfast_contract::{Context, Refusal, Reply};
-use holdfast_lease::jobs;
 
 /// Maximum number of records for which one run of the job does a step.
 const STEPS_AT_ONCE: usize = 8;
@@ -24,8 +23,7 @@ pub(crate) fn store<R: Rotating>(
 ) -> Result<(), Refusal> {
     R::RECORDS.store(ctx, name, record)?;
     let wake_ms = record.rotation().wake_ms(ctx);
-    let (namespace, mount) = (ctx.namespace, ctx.mount.id);
-    Ok(jobs::run_by(ctx.txn, namespace, mount, R::JOB, wake_ms)?)
+    Ok(ctx.host().run_job_by(R::JOB, wake_ms)?)
 }
 
 /// Does the next step of a change, or starts one. The reply says whether there is another step.

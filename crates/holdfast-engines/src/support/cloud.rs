@@ -5,7 +5,6 @@ use holdfast_connectors::http::Error;
 use holdfast_contract::{
     BoxFuture, Context, Lease, LeaseState, Lookup, LookupError, Refusal, Work,
 };
-use holdfast_lease::leases;
 use holdfast_types::NamespaceId;
 use std::future::Future;
 use std::sync::Arc;
@@ -63,7 +62,7 @@ pub(crate) fn check_removed(ctx: &Context<'_>, lease: &Lease, found: bool) -> Re
 
 /// Refuses to delete credentials that are still needed to end leases.
 pub(crate) fn check_no_leases(ctx: &mut Context<'_>) -> Result<(), Refusal> {
-    if !leases::need_settings(ctx.txn, ctx.namespace, ctx.mount.id)? {
+    if !ctx.host().has_leases()? {
         return Ok(());
     }
     let text =

@@ -7,6 +7,7 @@ pub(crate) mod import;
 pub(crate) mod incomplete;
 pub(crate) mod input;
 pub(crate) mod listing;
+pub(crate) mod managed;
 pub(crate) mod named;
 pub(crate) mod new_key;
 pub(crate) mod object;

@@ -30,7 +30,8 @@ mod source;
 
 pub use association::ROUTES as ASSOCIATIONS;
 pub use destination::ROUTES as DESTINATIONS;
-pub(crate) use source::{is_synced, on_delete};
+pub(crate) use source::is_synced;
+pub use source::on_delete;
 
 use crate::support::fields::in_path;
 use association::Association;

@@ -110,7 +110,7 @@ pub(crate) fn is_synced(ctx: &mut Context<'_>, path: &str) -> Result<bool, Refus
 
 /// Called when a secret was deleted. Its copies stay, and the result says where they are, unless the request deletes them too.
 /// They are compared at once, because a new secret with this path can get the same version number.
-pub(crate) fn on_delete(
+pub fn on_delete(
     ctx: &mut Context<'_>,
     path: &str,
     with_copies: bool,

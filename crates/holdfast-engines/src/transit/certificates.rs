@@ -103,8 +103,8 @@ fn sign(
     message: &[u8],
 ) -> Result<Vec<u8>, Refusal> {
     if let Material::Managed { .. } = material {
-        let task = managed::of(ctx, material)?.to_sign(ctx, scheme, message)?;
-        return match crate::managed::run(ctx, vec![Ok(task)])?.first() {
+        let task = managed::of(ctx, material)?.to_sign(scheme, message)?;
+        return match ctx.host().use_managed_keys(vec![Ok(task)])?.first() {
             Some(Ok(signature)) => Ok(signature.to_vec()),
             Some(Err(why)) => Err(Refusal::Upstream(why.clone())),
             None => Err(Refusal::Internal("no result")),

@@ -320,7 +320,7 @@ fn decrypt_all(
             input.padding.check(key)?;
             let version = key.version_to_decrypt_or_verify(input.version)?;
             let stored = key::version(ctx, name, version)?;
-            managed::of(ctx, &stored.material)?.to_decrypt(ctx, &input.bytes)
+            managed::of(ctx, &stored.material)?.to_decrypt(&input.bytes)
         });
     }
     let mut tasks = Vec::with_capacity(inputs.len());

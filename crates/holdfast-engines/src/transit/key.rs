@@ -260,7 +260,7 @@ pub(super) enum Material {
         /// Name of the managed key.
         name: String,
         public: PublicKey,
-        /// See [`crate::managed::ManagedKey::oaep`].
+        /// See [`crate::support::managed::ManagedKeyHandle::oaep`].
         oaep: Option<Hash>,
     },
 }

@@ -4,8 +4,9 @@
 
 use super::key::{Algorithm, Key, Material};
 use super::work::{Results, item};
-use crate::managed::{self, MANAGED_KEY_NAME, ManagedKey, Task};
+use crate::support::managed::{self, MANAGED_KEY_NAME, ManagedKeyHandle};
 use holdfast_contract::{Context, Fields, Refusal};
+use holdfast_keys::ModuleTask;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
@@ -61,13 +62,13 @@ pub(super) fn version(ctx: &mut Context<'_>, fields: &Fields) -> Result<Material
     let found = managed::find(ctx, name)?;
     Ok(Material::Managed {
         name: name.to_owned(),
-        public: found.public.clone(),
+        public: found.public,
         oaep: found.oaep,
     })
 }
 
 /// The managed key of a version, if the mount may use it.
-pub(super) fn of(ctx: &mut Context<'_>, material: &Material) -> Result<Arc<ManagedKey>, Refusal> {
+pub(super) fn of(ctx: &mut Context<'_>, material: &Material) -> Result<ManagedKeyHandle, Refusal> {
     match material {
         Material::Managed { name, public, .. } => managed::find_same(ctx, name, public),
         _ => Err(Refusal::Internal("not a managed key")),
@@ -78,7 +79,7 @@ pub(super) fn of(ctx: &mut Context<'_>, material: &Material) -> Result<Arc<Manag
 pub(super) fn run<T>(
     ctx: &mut Context<'_>,
     items: &Results<T>,
-    mut task: impl FnMut(&mut Context<'_>, &T) -> Result<Task, Refusal>,
+    mut task: impl FnMut(&mut Context<'_>, &T) -> Result<(String, ModuleTask), Refusal>,
 ) -> Result<Arc<Results<Zeroizing<Vec<u8>>>>, Refusal> {
     let mut tasks = Vec::with_capacity(items.len());
     for one in items {
@@ -87,5 +88,5 @@ pub(super) fn run<T>(
             Err(why) => Err(why.clone()),
         });
     }
-    managed::run(ctx, tasks)
+    ctx.host().use_managed_keys(tasks)
 }

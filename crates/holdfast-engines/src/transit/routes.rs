@@ -3,11 +3,11 @@
 use super::batch::{BATCH_INPUT, IV, NONCE, PARTIAL_FAILURE, SIGNATURE_CONTEXT};
 use super::key::KEYS;
 use super::{backup, certificates, encrypt, export, import, manage, rotation, sign};
-use crate::managed::{MANAGED_KEY_ID, MANAGED_KEY_NAME};
 use crate::support::fields::{
     duration, flag, in_path, inert, joined, number, refused, secret, text,
 };
 use crate::support::listing::{AFTER, LIMIT};
+use crate::support::managed::{MANAGED_KEY_ID, MANAGED_KEY_NAME};
 use holdfast_contract::{Field, FieldKind, Method, Route, Sensitivity};
 
 /// An inert field whose value must not appear in audit records.

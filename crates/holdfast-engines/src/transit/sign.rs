@@ -383,7 +383,7 @@ pub(super) fn sign(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
             let scheme = task
                 .scheme
                 .ok_or_else(|| Refusal::field("hash_algorithm", what))?;
-            managed::of(ctx, &task.material)?.to_sign(ctx, scheme, &task.message)
+            managed::of(ctx, &task.material)?.to_sign(scheme, &task.message)
         }),
         _ => work::run(ctx, &tasks),
     }?;

@@ -268,6 +268,7 @@ impl Mounted {
             client: &self.client,
             kinds: &self.kinds,
             modules: &self.modules,
+            new_host: holdfast_host::of_mount,
             settings: &holdfast_contract::NodeSettings::DEFAULT,
             lookups,
             denies,

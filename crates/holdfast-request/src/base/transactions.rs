@@ -193,6 +193,7 @@ impl Base {
             client: &self.own_client,
             kinds: &self.kinds,
             modules: &self.modules,
+            new_host: holdfast_host::of_mount,
             settings: &self.settings,
             lookups,
             denies: &|_| false,

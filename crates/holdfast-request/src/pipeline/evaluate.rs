@@ -340,6 +340,7 @@ impl Evaluation<'_, '_> {
             client: &seen.request.client,
             kinds: &base.kinds,
             modules: &base.modules,
+            new_host: holdfast_host::of_mount,
             settings: &base.settings,
             lookups: self.lookups,
             denies: &|path| acl.denies(path),

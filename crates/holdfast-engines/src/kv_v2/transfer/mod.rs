@@ -21,7 +21,7 @@ use history::History;
 use holdfast_contract::{Context, Kind, MountEntry, Refusal, Reply, SecretRead, mounts};
 use holdfast_types::CanonPath;
 use rights::Rights;
-pub(super) use rights::allows_on_data;
+pub use rights::allows;
 use serde_json::json;
 use std::sync::Arc;
 

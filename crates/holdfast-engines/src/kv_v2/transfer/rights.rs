@@ -9,7 +9,9 @@ use super::history::History;
 use crate::kv_v2::record::SecretRecord;
 use crate::support::object;
 use holdfast_access::{Acl, Capability, Inputs, Missing, acl_of_caller};
-use holdfast_contract::{Context, MountEntry, Object, Operation, Refusal, decode, route_call};
+use holdfast_contract::{
+    Context, Kind, MountEntry, Object, Operation, Refusal, decode, route_call,
+};
 use holdfast_types::CanonPath;
 
 const VISIBLE: &str = "a policy must allow access to the source and to the destination";
@@ -22,19 +24,21 @@ const SETTINGS: &str =
 const PARAMETERS: &str = "the parameter constraints of a policy do not allow a version or a setting of this secret; without_history takes only the current version";
 const DEMANDS: &str = "a policy demands an MFA code, an approval or response wrapping for the source or the destination, which a move or a copy cannot provide; read and write the secret instead";
 
-/// Whether the caller could send this request to `data/{path}` of the context's mount.
-pub(crate) fn allows_on_data(
+/// See [`holdfast_contract::Host::allows`].
+pub fn allows(
     ctx: &mut Context<'_>,
+    operation: Operation,
     path: &str,
-    capability: Capability,
     body: Object,
 ) -> Result<bool, Refusal> {
-    let place = Place {
-        mount: MountEntry::clone(ctx.mount).into(),
-        kind: &super::KV_V2,
-        path: path.to_owned(),
+    let capability = match operation {
+        Operation::Read => Capability::Read,
+        Operation::Write => Capability::Update,
+        Operation::Delete => Capability::Delete,
+        _ => return Err(Refusal::Internal("unsupported question about rights")),
     };
-    match Rights::of_caller(ctx)?.check((&place, "data"), capability, body, "") {
+    let kind = ctx.mount.kind(ctx.kinds).ok_or(Refusal::Unsupported)?;
+    match Rights::of_caller(ctx)?.check_route((ctx.mount, kind, path), capability, body, "") {
         Err(Refusal::DeniedWith(_)) => Ok(false),
         checked => checked.map(|()| true),
     }
@@ -128,6 +132,17 @@ impl Rights {
         body: Object,
         advice: &'static str,
     ) -> Result<(), Refusal> {
+        let route = place.route(part);
+        self.check_route((&place.mount, place.kind, &route), capability, body, advice)
+    }
+
+    fn check_route(
+        &self,
+        (mount, kind, route): (&MountEntry, &Kind, &str),
+        capability: Capability,
+        body: Object,
+        advice: &'static str,
+    ) -> Result<(), Refusal> {
         let operation = match capability {
             Capability::Read => Operation::Read,
             Capability::Delete => Operation::Delete,
@@ -135,15 +150,14 @@ impl Rights {
         };
         let parse =
             |text: &str| CanonPath::parse(text).map_err(|why| Refusal::Invalid(why.to_string()));
-        let route = place.route(part);
-        let matched = route_call(place.kind.routes, operation, &parse(&route)?)?;
+        let matched = route_call(kind.routes, operation, &parse(route)?)?;
         let (fields, _) = decode(matched.route, &matched.params, &[], body)?;
         let inputs = Inputs {
             route: matched.route,
             fields: &fields,
             wrap_ttl: None,
         };
-        let path = parse(&format!("{}{route}", place.mount.path))?;
+        let path = parse(&format!("{}{route}", mount.path))?;
         let (mfa_methods, approvals) = self.0.demands(&path, false, &[capability]);
         let text = match self.0.explain(&path, capability, &inputs).missing {
             None if mfa_methods.is_empty() && approvals.factors.is_empty() => return Ok(()),

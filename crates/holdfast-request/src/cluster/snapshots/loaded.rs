@@ -147,16 +147,8 @@ impl Snapshots {
         let mount = find_mount(ctx, &mut txn)?;
         let mut old = Context {
             txn: &mut txn,
-            mount: &mount,
-            namespace: ctx.namespace,
-            namespace_path: ctx.namespace_path,
-            caller: ctx.caller,
-            client: ctx.client,
-            kinds: ctx.kinds,
-            modules: ctx.modules,
-            settings: ctx.settings,
             lookups: &mut Lookups::default(),
-            denies: ctx.denies,
+            ..ctx.on_mount(&mount)
         };
         let mut reply = handler(&mut old, call)?;
         // Otherwise this would count as a read of the live secret.

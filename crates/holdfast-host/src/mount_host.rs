@@ -1,0 +1,114 @@
+//! The implementation of [`Host`]. The mount and the namespace always come from the context.
+
+use holdfast_access::{passwords, tokens};
+use holdfast_barrier::TxnError;
+use holdfast_contract::{
+    Context, Host, Lease, ManagedResults, ManagedTasks, Object, Operation, PluginEntry, Refusal,
+    mounts,
+};
+use holdfast_engines::{kv_transfer, managed, plugin_catalog, sync};
+use holdfast_keys::{Hash, PublicKey};
+use holdfast_lease::{Expiring, LeaseId, jobs, leases, reschedule};
+use std::sync::Arc;
+use zeroize::Zeroizing;
+
+/// The host of a context's mount.
+#[must_use]
+pub fn of_mount(ctx: Context<'_>) -> Box<dyn Host + '_> {
+    Box::new(MountHost(ctx))
+}
+
+struct MountHost<'a>(Context<'a>);
+
+impl MountHost<'_> {
+    fn lease_id(&self, path: &str) -> LeaseId {
+        let (mount, path) = (self.0.mount.id, path.to_owned());
+        LeaseId { mount, path }
+    }
+}
+
+fn require(is_allowed: bool) -> Result<(), Refusal> {
+    let refusal = Refusal::Internal("this kind of mount cannot use tokens or identities");
+    is_allowed.then_some(()).ok_or(refusal)
+}
+
+impl Host for MountHost<'_> {
+    fn run_job_by(&mut self, job: &str, at_ms: u64) -> Result<(), TxnError> {
+        jobs::run_by(self.0.txn, self.0.namespace, self.0.mount.id, job, at_ms)
+    }
+
+    fn report_job_failure(&mut self, job: &str, error: &str) -> Result<(), TxnError> {
+        jobs::report_failure(self.0.txn, self.0.namespace, self.0.mount.id, job, error)
+    }
+
+    fn expire(&mut self, path: &str, from: Option<u64>, to: Option<u64>) -> Result<(), TxnError> {
+        let id = format!("{}/{path}", self.0.mount.id);
+        let records = Expiring::Records { id };
+        reschedule(self.0.txn, self.0.namespace, from, to, &records)
+    }
+
+    fn has_leases(&mut self) -> Result<bool, TxnError> {
+        leases::need_settings(self.0.txn, self.0.namespace, self.0.mount.id)
+    }
+
+    fn list_leases(&mut self, directory: &str) -> Result<Vec<String>, TxnError> {
+        leases::list(self.0.txn, self.0.namespace, self.0.mount.id, directory)
+    }
+
+    fn lease(&mut self, path: &str) -> Result<Option<Arc<Lease>>, TxnError> {
+        leases::load(self.0.txn, self.0.namespace, &self.lease_id(path))
+    }
+
+    fn end_lease(&mut self, path: &str) -> Result<(), TxnError> {
+        leases::end(self.0.txn, self.0.namespace, &self.lease_id(path))
+    }
+
+    fn generate_password(&mut self, policy: &str) -> Result<Zeroizing<String>, Refusal> {
+        passwords::generate(self.0.txn, self.0.namespace, policy)
+    }
+
+    fn allows(&mut self, operation: Operation, path: &str, body: Object) -> Result<bool, Refusal> {
+        kv_transfer::allows(&mut self.0, operation, path, body)
+    }
+
+    fn secret_deleted(&mut self, path: &str, with_copies: bool) -> Result<Vec<String>, Refusal> {
+        sync::on_delete(&mut self.0, path, with_copies)
+    }
+
+    fn managed_key(&mut self, name: &str) -> Result<(PublicKey, Option<Hash>), Refusal> {
+        managed::find(&mut self.0, name).map(|key| (key.public.clone(), key.oaep))
+    }
+
+    fn use_managed_keys(&mut self, tasks: ManagedTasks) -> Result<Arc<ManagedResults>, Refusal> {
+        managed::run(&mut self.0, tasks)
+    }
+
+    fn plugin_version(&mut self, name: &str, asked: &str) -> Result<Option<String>, Refusal> {
+        Ok(plugin_catalog::choose(&mut self.0, name, asked)?.map(|found| found.version))
+    }
+
+    fn plugin(&mut self, name: &str, version: &str) -> Result<Option<PluginEntry>, Refusal> {
+        Ok(plugin_catalog::find(&mut self.0, name, version)?.map(plugin_catalog::entry))
+    }
+
+    fn token_key(&mut self, accessor: &str) -> Result<Option<String>, Refusal> {
+        require(self.0.mount.id == mounts::CUBBYHOLE)?;
+        let key = tokens::key_of_accessor(self.0.txn, self.0.namespace, accessor)?;
+        Ok(key)
+    }
+
+    fn create_user_anchor(&mut self, alias: &str) -> Result<(), Refusal> {
+        require(self.0.mount.is_auth())?;
+        tokens::create_user_root(self.0.txn, self.0.namespace, self.0.mount.id, alias)
+    }
+
+    fn revoke_user_tokens(&mut self, alias: &str) -> Result<(), Refusal> {
+        require(self.0.mount.is_auth())?;
+        Ok(tokens::revoke_user(self.0.txn, self.0.mount.id, alias)?)
+    }
+
+    fn update_groups(&mut self, alias: &str, groups: &[String]) -> Result<(), Refusal> {
+        require(self.0.mount.is_auth())?;
+        holdfast_identity::update_groups(&mut self.0, alias, groups)
+    }
+}
