@@ -18,7 +18,7 @@ use serde_json::Value as Json;
 use zeroize::Zeroizing;
 
 /// The KV v1 engine.
-pub(crate) static KV_V1: Kind = Kind::new(
+pub static KV_V1: Kind = Kind::new(
     "kv",
     Class::Secret,
     "Key-value secrets without versions.",
@@ -107,7 +107,7 @@ pub(crate) fn put_text(txn: &mut Txn, name: &Name, text: &str) -> Result<(), Ref
 pub(crate) const OBJECTS: &str = "object";
 
 /// The name of an object or directory. `root` is the name of the mount.
-pub(crate) fn name(root: Name, path: &str) -> Name {
+pub fn name(root: Name, path: &str) -> Name {
     root.with(OBJECTS).with_all(segments(path))
 }
 

@@ -1,12 +1,12 @@
 //! The implementation of [`Host`]. The mount and the namespace always come from the context.
 
+use crate::{kv_transfer, managed, plugin_catalog, sync};
 use holdfast_access::{passwords, tokens};
 use holdfast_barrier::TxnError;
 use holdfast_contract::{
     Context, Host, Lease, ManagedResults, ManagedTasks, Object, Operation, PluginEntry, Refusal,
     mounts,
 };
-use holdfast_engines::{kv_transfer, managed, plugin_catalog, sync};
 use holdfast_keys::{Hash, PublicKey};
 use holdfast_lease::{Expiring, LeaseId, jobs, leases, reschedule};
 use std::sync::Arc;

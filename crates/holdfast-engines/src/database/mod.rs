@@ -13,7 +13,6 @@ mod connection;
 mod credential;
 mod fields;
 mod import;
-pub mod plugin_catalog;
 mod plugin_settings;
 mod role;
 mod root_rotation;
@@ -21,7 +20,7 @@ mod settings;
 mod static_role;
 mod upstream;
 
-pub use settings::database_plugins;
+pub use settings::{check_supported, database_plugins};
 pub use upstream::plugin_program;
 
 use crate::rotation;

@@ -30,7 +30,7 @@ const PLUGINS: [(&str, System); 7] = [
 const REDSHIFT: &str = "redshift-database-plugin";
 
 /// Refuses Redshift, which lacks the catalogs that revocation needs. `field` has the plugin's name.
-pub(super) fn check_supported(field: &str, plugin: &str) -> Result<(), Refusal> {
+pub fn check_supported(field: &str, plugin: &str) -> Result<(), Refusal> {
     if plugin != REDSHIFT {
         return Ok(());
     }

@@ -17,7 +17,7 @@ const ACTOR_CHARS_MAX: usize = 128;
 
 /// What an author did. The positions are stored: never reuse one.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Action {
+pub enum Action {
     Create,
     Update,
     Patch,
@@ -37,7 +37,7 @@ enum ClientId {
 
 /// A client and its change.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Author {
+pub struct Author {
     actor: String,
     action: Action,
     client: ClientId,
@@ -45,7 +45,7 @@ pub(super) struct Author {
 
 impl Author {
     /// The caller; `None` in jobs, and while some node could not read the record.
-    pub(super) fn of(ctx: &Context<'_>, action: Action) -> Result<Option<Self>, Refusal> {
+    pub fn of(ctx: &Context<'_>, action: Action) -> Result<Option<Self>, Refusal> {
         let Some(caller) = ctx.caller else {
             return Ok(None);
         };
@@ -78,7 +78,7 @@ impl Author {
         }
     }
 
-    pub(super) fn shown(&self) -> Json {
+    pub fn shown(&self) -> Json {
         let operation = match self.action {
             Action::Create => "create",
             Action::Update => "update",
@@ -143,7 +143,7 @@ pub(super) struct Authors {
     /// many versions.
     created: Vec<(u64, Option<Author>)>,
     deleted: Vec<(u64, Author)>,
-    pub(super) last: Option<Author>,
+    pub last: Option<Author>,
 }
 
 impl Authors {

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// Settings that apply to every secret of a mount.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(super) struct MountConfig {
+pub struct MountConfig {
     /// 0 = the default.
     max_versions: u32,
     cas_required: bool,
@@ -76,7 +76,7 @@ impl MountConfig {
         metadata_cas_required: false,
     };
 
-    pub(super) fn load(ctx: &mut Context<'_>) -> Result<Self, Refusal> {
+    pub fn load(ctx: &mut Context<'_>) -> Result<Self, Refusal> {
         Ok(CONFIG.load(ctx)?.map_or(Self::INITIAL, |config| *config))
     }
 
@@ -106,7 +106,7 @@ impl MountConfig {
 
     /// The number of versions to keep of a secret: the greater one of the mount's and the secret's setting, as in
     /// Vault.
-    pub(super) fn keep(&self, secret: &SecretRecord) -> u32 {
+    pub fn keep(&self, secret: &SecretRecord) -> u32 {
         match self.max_versions.max(secret.max_versions) {
             0 => MAX_VERSIONS_DEFAULT,
             keep => keep,
@@ -114,7 +114,7 @@ impl MountConfig {
     }
 
     /// When a version that is created at `created_ms` will be deleted.
-    pub(super) fn deletion(&self, secret: &SecretRecord, created_ms: u64) -> Deletion {
+    pub fn deletion(&self, secret: &SecretRecord, created_ms: u64) -> Deletion {
         let own = secret.delete_after_ns;
         let nanos = match self.delete_after {
             DeleteAfter::Disabled => 0,

@@ -80,7 +80,7 @@ fn stored(ctx: &mut Context<'_>, path: &str, number: u64) -> Result<Object, Refu
 }
 
 /// The caller's read of a secret, for the reply.
-pub(crate) fn read_of(ctx: &Context<'_>, path: &str) -> SecretRead {
+pub fn read_of(ctx: &Context<'_>, path: &str) -> SecretRead {
     SecretRead {
         secret: names::record(ctx, path),
         time: names::last_read(ctx, path),
@@ -179,7 +179,7 @@ pub(super) fn deleted(ctx: &mut Context<'_>, call: &Call, path: &str) -> Result<
 }
 
 /// The value of the latest version; `None` if there is none that can be read.
-pub(crate) fn latest(ctx: &mut Context<'_>, path: &str) -> Result<Option<Object>, Refusal> {
+pub fn latest(ctx: &mut Context<'_>, path: &str) -> Result<Option<Object>, Refusal> {
     let now_ms = ctx.now_ms();
     let secret = names::load(ctx, path)?;
     let latest = secret.filter(|secret| {

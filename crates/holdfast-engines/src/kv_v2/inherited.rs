@@ -17,7 +17,7 @@ pub(super) fn name(ctx: &Context<'_>, path: &str) -> Option<Name> {
 }
 
 /// The name of a secret's value, if the secret has not changed since the upgrade.
-pub(super) fn find(ctx: &mut Context<'_>, path: &str) -> Result<Option<Name>, Refusal> {
+pub fn find(ctx: &mut Context<'_>, path: &str) -> Result<Option<Name>, Refusal> {
     match name(ctx, path) {
         Some(name) if ctx.txn.contains(&name)? => Ok(Some(name)),
         _ => Ok(None),
@@ -25,7 +25,7 @@ pub(super) fn find(ctx: &mut Context<'_>, path: &str) -> Result<Option<Name>, Re
 }
 
 /// The metadata of every inherited secret.
-pub(super) fn record(ctx: &Context<'_>) -> SecretRecord {
+pub fn record(ctx: &Context<'_>) -> SecretRecord {
     SecretRecord::inherited(ctx.mount.upgraded_ms)
 }
 

@@ -14,30 +14,28 @@
 //! - every change of a value also writes the secret's record, so that concurrent changes conflict;
 //! - version numbers increase until the secret's metadata is deleted.
 
-mod authors;
+pub mod authors;
 mod browse;
 mod check_and_set;
-mod config;
+pub mod config;
 mod custom_metadata;
-mod data;
+pub mod data;
 mod events;
 mod fields;
 mod import;
-mod inherited;
+pub mod inherited;
 mod leaked;
 mod merge_patch;
 mod metadata;
-mod names;
-mod record;
-mod response;
-mod rotation;
+pub mod names;
+pub mod record;
+pub mod response;
+pub mod rotation;
 mod subkeys;
-pub mod transfer;
 mod versions;
 
-pub(crate) use data::{latest, read_of};
-pub(crate) use names::readable_version;
-pub use transfer::{KvRestore, KvTransfer};
+pub use data::{latest, read_of};
+pub use names::readable_version;
 
 use crate::support::listing::{AFTER, LIMIT};
 use fields::{
@@ -49,7 +47,7 @@ use holdfast_contract::{Class, Job, Kind, Method, Route};
 use std::time::Duration;
 
 /// The KV v2 engine.
-pub(crate) static KV_V2: Kind = Kind::new(
+pub static KV_V2: Kind = Kind::new(
     "kv",
     Class::Secret,
     "Key-value secrets with versions, soft deletion and check-and-set.",

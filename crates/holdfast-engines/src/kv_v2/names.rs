@@ -9,12 +9,12 @@ use holdfast_contract::{Call, Context, Refusal};
 use std::sync::Arc;
 
 /// The name of a secret's record, or of a directory.
-pub(super) fn record(ctx: &Context<'_>, path: &str) -> Name {
+pub fn record(ctx: &Context<'_>, path: &str) -> Name {
     ctx.root().with("meta").with_all(segments(path))
 }
 
 /// Number of the latest version of a secret; 0 if it cannot be read. `root` is the name of the mount.
-pub(crate) fn readable_version(txn: &mut Txn, root: Name, path: &str) -> Result<u64, TxnError> {
+pub fn readable_version(txn: &mut Txn, root: Name, path: &str) -> Result<u64, TxnError> {
     let name = root.clone().with("meta").with_all(segments(path));
     let secret = txn.load::<SecretRecord>(&name)?;
     if secret.is_none() && txn.contains(&kv_v1::name(root, path))? {
@@ -30,7 +30,7 @@ pub(crate) fn readable_version(txn: &mut Txn, root: Name, path: &str) -> Result<
 
 /// The name of a version's value. The whole path is one segment, so that versions cannot be confused with nested
 /// secrets.
-pub(super) fn value(ctx: &Context<'_>, path: &str, version: u64) -> Name {
+pub fn value(ctx: &Context<'_>, path: &str, version: u64) -> Name {
     ctx.root().with("data").with(path).with(version.to_string())
 }
 
@@ -38,14 +38,11 @@ pub(super) fn value(ctx: &Context<'_>, path: &str, version: u64) -> Name {
 pub(super) const LAST_READ: &str = "read";
 
 /// The name of the record with the time of the last read.
-pub(super) fn last_read(ctx: &Context<'_>, path: &str) -> Name {
+pub fn last_read(ctx: &Context<'_>, path: &str) -> Name {
     ctx.root().with(LAST_READ).with(path)
 }
 
-pub(super) fn load(
-    ctx: &mut Context<'_>,
-    path: &str,
-) -> Result<Option<Arc<SecretRecord>>, Refusal> {
+pub fn load(ctx: &mut Context<'_>, path: &str) -> Result<Option<Arc<SecretRecord>>, Refusal> {
     let name = record(ctx, path);
     match ctx.txn.load(&name)? {
         None if inherited::find(ctx, path)?.is_some() => Ok(Some(Arc::new(inherited::record(ctx)))),
@@ -53,11 +50,7 @@ pub(super) fn load(
     }
 }
 
-pub(super) fn store(
-    ctx: &mut Context<'_>,
-    path: &str,
-    secret: &SecretRecord,
-) -> Result<(), Refusal> {
+pub fn store(ctx: &mut Context<'_>, path: &str, secret: &SecretRecord) -> Result<(), Refusal> {
     inherited::adopt(ctx, path, secret)?;
     let name = record(ctx, path);
     Ok(ctx.txn.store(&name, secret)?)

@@ -5,10 +5,10 @@ use holdfast_barrier::{Appended, FormatGate, Stored, Txn};
 use serde::{Deserialize, Serialize};
 
 /// Number of versions to keep if neither the mount nor the secret has a setting.
-pub(super) const MAX_VERSIONS_DEFAULT: u32 = 10;
+pub const MAX_VERSIONS_DEFAULT: u32 = 10;
 /// Maximum number of versions that a KV v2 secret keeps, even if `max_versions` is higher. A write
 /// beyond it is refused, because one record lists all versions.
-pub(super) const VERSIONS_MAX: usize = 50_000;
+pub const VERSIONS_MAX: usize = 50_000;
 /// Maximum number of old versions that one write to a KV v2 secret removes after `max_versions` was
 /// lowered. The following writes remove the others.
 pub(super) const REMOVED_AT_ONCE_MAX: usize = 1_024;
@@ -20,27 +20,27 @@ const _: () = assert!(
 
 /// The metadata of a secret.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct SecretRecord {
-    pub(super) created_ms: u64,
+pub struct SecretRecord {
+    pub created_ms: u64,
     /// Time of the latest write; initially the time of creation.
-    pub(super) updated_ms: u64,
+    pub updated_ms: u64,
     /// Number of the latest version, 0 if there is none.
-    pub(super) current: u64,
+    pub current: u64,
     /// Number of the oldest version, 0 until the limit of versions is first reached.
-    pub(super) oldest: u64,
+    pub oldest: u64,
     /// The latest versions up to `current`, without gaps.
     versions: Vec<VersionRecord>,
     /// Number of versions to keep, 0 = the mount's setting.
-    pub(super) max_versions: u32,
-    pub(super) cas_required: bool,
+    pub max_versions: u32,
+    pub cas_required: bool,
     /// Time after which versions are deleted in nanoseconds, 0 = the mount's setting.
-    pub(super) delete_after_ns: u64,
-    pub(super) custom_metadata: Vec<(String, String)>,
+    pub delete_after_ns: u64,
+    pub custom_metadata: Vec<(String, String)>,
     /// Number of metadata changes.
-    pub(super) metadata_version: u64,
-    pub(super) metadata_cas_required: bool,
+    pub metadata_version: u64,
+    pub metadata_cas_required: bool,
     /// What wrote the record. Subscribers learn it from here.
-    pub(super) written_by: WrittenBy,
+    pub written_by: WrittenBy,
     pub(super) authors: Option<Authors>,
 }
 
@@ -62,7 +62,7 @@ impl Stored for SecretRecord {
 
 /// The operation that wrote a secret's record. The positions are stored: never reuse one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum WrittenBy {
+pub enum WrittenBy {
     #[default]
     Unknown,
     DataWrite,
@@ -77,16 +77,16 @@ pub(super) enum WrittenBy {
 
 /// The metadata of a version.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct VersionRecord {
-    pub(super) created_ms: u64,
-    pub(super) deletion: Deletion,
+pub struct VersionRecord {
+    pub created_ms: u64,
+    pub deletion: Deletion,
     /// The value was permanently deleted.
-    pub(super) destroyed: bool,
+    pub destroyed: bool,
 }
 
 /// Whether and when a version is deleted. Deleted versions can be restored.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Deletion {
+pub enum Deletion {
     /// Not deleted.
     Never,
     /// Deleted when the replicated clock reaches this time.
@@ -106,7 +106,7 @@ impl Deletion {
 }
 
 impl VersionRecord {
-    pub(super) const fn is_deleted(&self, now_ms: u64) -> bool {
+    pub const fn is_deleted(&self, now_ms: u64) -> bool {
         match self.deletion {
             Deletion::Never => false,
             Deletion::At(ms) => ms <= now_ms,
@@ -115,7 +115,7 @@ impl VersionRecord {
     }
 
     /// Whether the version is neither deleted nor destroyed.
-    pub(super) const fn is_readable(&self, now_ms: u64) -> bool {
+    pub const fn is_readable(&self, now_ms: u64) -> bool {
         !self.destroyed && !self.is_deleted(now_ms)
     }
 
@@ -131,7 +131,7 @@ impl VersionRecord {
 }
 
 impl SecretRecord {
-    pub(super) const fn new(now_ms: u64) -> Self {
+    pub const fn new(now_ms: u64) -> Self {
         Self {
             created_ms: now_ms,
             updated_ms: now_ms,
@@ -150,7 +150,7 @@ impl SecretRecord {
     }
 
     /// The metadata of a secret that was written before its mount was upgraded.
-    pub(super) fn inherited(upgraded_ms: u64) -> Self {
+    pub fn inherited(upgraded_ms: u64) -> Self {
         let mut secret = Self::new(upgraded_ms);
         secret.add(upgraded_ms, Deletion::Never, 1);
         secret.note_creator(Some(Author::upgrade()));
@@ -158,7 +158,7 @@ impl SecretRecord {
     }
 
     /// Replaces the versions, of which the last one has the number `current`.
-    pub(super) fn set_versions(&mut self, current: u64, versions: Vec<VersionRecord>) {
+    pub fn set_versions(&mut self, current: u64, versions: Vec<VersionRecord>) {
         (self.current, self.versions) = (current, versions);
     }
 
@@ -169,7 +169,7 @@ impl SecretRecord {
     }
 
     /// Records the author of the version that was just added.
-    pub(super) fn note_creator(&mut self, author: Option<Author>) {
+    pub fn note_creator(&mut self, author: Option<Author>) {
         let (number, first) = (self.current, self.first());
         if author.is_some() || self.authors.is_some() {
             let authors = self.authors.get_or_insert_default();
@@ -178,14 +178,14 @@ impl SecretRecord {
     }
 
     /// Records who deleted or restored a version.
-    pub(super) fn note_deleter(&mut self, number: u64, author: Option<Author>) {
+    pub fn note_deleter(&mut self, number: u64, author: Option<Author>) {
         if author.is_some() || self.authors.is_some() {
             self.authors.get_or_insert_default().delete(number, author);
         }
     }
 
     /// The number of versions in the list.
-    pub(super) const fn count(&self) -> usize {
+    pub const fn count(&self) -> usize {
         self.versions.len()
     }
 
@@ -195,18 +195,18 @@ impl SecretRecord {
     }
 
     /// The versions with their numbers.
-    pub(super) fn versions(&self) -> impl Iterator<Item = (u64, &VersionRecord)> {
+    pub fn versions(&self) -> impl Iterator<Item = (u64, &VersionRecord)> {
         (self.first()..).zip(&self.versions)
     }
 
     /// The numbers of the versions that have a value.
-    pub(super) fn with_value(&self) -> impl Iterator<Item = u64> {
+    pub fn with_value(&self) -> impl Iterator<Item = u64> {
         let kept = self.versions().filter(|(_, version)| !version.destroyed);
         kept.map(|(number, _)| number)
     }
 
     /// Forgets all versions but the current one, which keeps its number.
-    pub(super) fn keep_current(&mut self) {
+    pub fn keep_current(&mut self) {
         if self.versions.len() > 1 {
             self.versions.drain(..self.versions.len() - 1);
             self.oldest = self.current;
@@ -214,7 +214,7 @@ impl SecretRecord {
     }
 
     /// Has all values deleted at a time, unless that happens earlier. Returns whether this changed any.
-    pub(super) fn delete_by(&mut self, limit_ms: u64) -> bool {
+    pub fn delete_by(&mut self, limit_ms: u64) -> bool {
         let mut has_changed = false;
         for version in &mut self.versions {
             let is_later = match version.deletion {
@@ -230,7 +230,7 @@ impl SecretRecord {
         has_changed
     }
 
-    pub(super) fn version(&self, number: u64) -> Option<&VersionRecord> {
+    pub fn version(&self, number: u64) -> Option<&VersionRecord> {
         let at = number.checked_sub(self.first())?;
         self.versions.get(usize::try_from(at).ok()?)
     }
@@ -242,7 +242,7 @@ impl SecretRecord {
 
     /// Adds a version and removes the oldest ones beyond `keep`. Returns the numbers of removed versions whose values
     /// exist.
-    pub(super) fn add(&mut self, created_ms: u64, deletion: Deletion, keep: u32) -> Vec<u64> {
+    pub fn add(&mut self, created_ms: u64, deletion: Deletion, keep: u32) -> Vec<u64> {
         self.current += 1;
         self.updated_ms = created_ms;
         self.versions.push(VersionRecord {

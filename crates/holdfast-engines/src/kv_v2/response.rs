@@ -52,7 +52,7 @@ pub(super) fn metadata(secret: &SecretRecord) -> Json {
 }
 
 /// Formats nanoseconds as a Go duration.
-pub(super) fn duration(nanos: u64) -> String {
+pub fn duration(nanos: u64) -> String {
     format_go_duration(Duration::from_nanos(nanos))
 }
 
@@ -63,7 +63,7 @@ fn deletion_time(deletion: Deletion) -> String {
         .unwrap_or_default()
 }
 
-pub(super) fn custom_metadata(secret: &SecretRecord) -> Json {
+pub fn custom_metadata(secret: &SecretRecord) -> Json {
     if secret.custom_metadata.is_empty() {
         return Json::Null;
     }

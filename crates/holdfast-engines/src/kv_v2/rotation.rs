@@ -172,7 +172,7 @@ fn is_safe(url: &str) -> bool {
     url.scheme() == "https" || url.scheme() == "http" && is_local
 }
 
-pub(super) fn is_rotated(ctx: &mut Context<'_>, path: &str) -> Result<bool, Refusal> {
+pub fn is_rotated(ctx: &mut Context<'_>, path: &str) -> Result<bool, Refusal> {
     KvRotation::RECORDS.contains(ctx, path)
 }
 

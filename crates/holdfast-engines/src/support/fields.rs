@@ -5,19 +5,19 @@ use serde::Serialize;
 use serde_json::Value as Json;
 
 /// A field whose value may appear in audit records. The functions below are short forms of it.
-pub(crate) const fn public(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
+pub const fn public(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
     Field::new(name, kind, help).public()
 }
 
-pub(crate) const fn text(name: &'static str, help: &'static str) -> Field {
+pub const fn text(name: &'static str, help: &'static str) -> Field {
     public(name, FieldKind::Text, help)
 }
 
-pub(crate) const fn flag(name: &'static str, help: &'static str) -> Field {
+pub const fn flag(name: &'static str, help: &'static str) -> Field {
     public(name, FieldKind::Boolean, help)
 }
 
-pub(crate) const fn number(name: &'static str, help: &'static str) -> Field {
+pub const fn number(name: &'static str, help: &'static str) -> Field {
     public(name, FieldKind::Integer, help)
 }
 
@@ -25,16 +25,16 @@ pub(crate) const fn duration(name: &'static str, help: &'static str) -> Field {
     public(name, FieldKind::Duration, help)
 }
 
-pub(crate) const fn list(name: &'static str, help: &'static str) -> Field {
+pub const fn list(name: &'static str, help: &'static str) -> Field {
     public(name, FieldKind::TextList, help)
 }
 
-pub(crate) const fn map(name: &'static str, help: &'static str) -> Field {
+pub const fn map(name: &'static str, help: &'static str) -> Field {
     public(name, FieldKind::TextMap, help)
 }
 
 /// A string that audit records show only as a keyed hash.
-pub(crate) const fn secret(name: &'static str, help: &'static str) -> Field {
+pub const fn secret(name: &'static str, help: &'static str) -> Field {
     Field::new(name, FieldKind::Text, help)
 }
 
@@ -44,7 +44,7 @@ pub(crate) const fn statements(name: &'static str, help: &'static str) -> Field 
 }
 
 /// Name of a role, issuer or key.
-pub(crate) const fn in_path(name: &'static str, help: &'static str) -> Field {
+pub const fn in_path(name: &'static str, help: &'static str) -> Field {
     text(name, help).in_path()
 }
 
@@ -67,12 +67,12 @@ const fn zero(kind: FieldKind) -> &'static str {
 }
 
 /// [`Field::inert`] with the zero value as default.
-pub(crate) const fn inert(name: &'static str, kind: FieldKind, why: &'static str) -> Field {
+pub const fn inert(name: &'static str, kind: FieldKind, why: &'static str) -> Field {
     Field::inert(name, kind, zero(kind), why)
 }
 
 /// [`Field::refused`] with the zero value as default.
-pub(crate) const fn refused(name: &'static str, kind: FieldKind, why: &'static str) -> Field {
+pub const fn refused(name: &'static str, kind: FieldKind, why: &'static str) -> Field {
     Field::refused(name, kind, zero(kind), why)
 }
 
@@ -90,16 +90,17 @@ pub(crate) const fn all_inert<const N: usize>(
 }
 
 /// Joins constant arrays or slices of fields into one static slice.
+#[macro_export]
 macro_rules! joined {
     ($($list:expr),+ $(,)?) => {{
         const ALL: [holdfast_contract::Field; $($list.len() +)+ 0] = $crate::support::fields::concat(&[$(&$list),+]);
         &ALL
     }};
 }
-pub(crate) use joined;
+pub use joined;
 
 /// See [`joined`], which computes `N`.
-pub(crate) const fn concat<const N: usize>(lists: &[&[Field]]) -> [Field; N] {
+pub const fn concat<const N: usize>(lists: &[&[Field]]) -> [Field; N] {
     let mut all = [lists[0][0]; N];
     let (mut list, mut filled) = (0, 0);
     while list < lists.len() {

@@ -5,10 +5,9 @@ use holdfast_barrier::{Depth, Name, ScanGuard};
 use holdfast_contract::{Call, Context, Field, Refusal, Reply};
 
 /// The field `after`.
-pub(crate) const AFTER: Field =
-    text("after", "For lists: return only keys after this one.").in_query();
+pub const AFTER: Field = text("after", "For lists: return only keys after this one.").in_query();
 /// The field `limit`.
-pub(crate) const LIMIT: Field = number(
+pub const LIMIT: Field = number(
     "limit",
     "For lists: maximum number of keys to return; unlimited if missing, zero or negative.",
 )
@@ -84,7 +83,7 @@ fn policy_prefix(ctx: &Context<'_>, call: &Call, route: &str) -> String {
 }
 
 /// The response to LIST.
-pub(crate) fn list(ctx: &mut Context<'_>, call: &Call, name: &Name) -> Result<Reply, Refusal> {
+pub fn list(ctx: &mut Context<'_>, call: &Call, name: &Name) -> Result<Reply, Refusal> {
     Reply::keys(children(ctx, call, name)?)
 }
 

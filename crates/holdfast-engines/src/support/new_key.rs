@@ -4,7 +4,7 @@ use holdfast_contract::{BoxFuture, Context, Lookup, LookupError, Refusal, Work};
 use holdfast_keys::{KeyType, PrivateKey};
 
 /// The type of key that a request or role names.
-pub(crate) fn key_type(kind: &str, bits: u64) -> Result<KeyType, Refusal> {
+pub fn key_type(kind: &str, bits: u64) -> Result<KeyType, Refusal> {
     Ok(match (kind, bits) {
         ("rsa", 0 | 2048) => KeyType::Rsa2048,
         ("rsa", 3072) => KeyType::Rsa3072,

@@ -6,7 +6,7 @@ use serde_json::Value as Json;
 use zeroize::Zeroizing;
 
 /// An object with these members, for the data of a response.
-pub(crate) fn of<const N: usize>(members: [(&str, Json); N]) -> Object {
+pub fn of<const N: usize>(members: [(&str, Json); N]) -> Object {
     Object::from_iter(members.map(|(name, value)| (name.to_owned(), value)))
 }
 

@@ -35,19 +35,25 @@ const PUNCTUATION: &str = "-_.@";
 const LETTERS: &[u8; 62] = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789";
 
 /// What a template can use.
-pub(crate) struct Facts<'a> {
-    pub(crate) display_name: &'a str,
-    pub(crate) role_name: &'a str,
-    pub(crate) now_ms: u64,
+pub struct Facts<'a> {
+    pub display_name: &'a str,
+    pub role_name: &'a str,
+    pub now_ms: u64,
     /// Fills a buffer with random bytes.
-    pub(crate) fill: &'a dyn Fn(&mut [u8]),
+    pub fill: &'a dyn Fn(&mut [u8]),
 }
 
 /// What an evaluation may still use. The templates of one LDIF text share a budget.
-pub(crate) struct Budget(holdfast_template::Budget);
+pub struct Budget(holdfast_template::Budget);
+
+impl Default for Budget {
+    fn default() -> Self {
+        Self::new()
+    }
+}
 
 impl Budget {
-    pub(crate) const fn new() -> Self {
+    pub const fn new() -> Self {
         Self(holdfast_template::Budget::new(Limits {
             bytes: COMPUTED_BYTES_MAX,
             too_large: "the template computes more than 256 KiB, including intermediate values; use fewer or shorter replacements",
@@ -101,7 +107,7 @@ fn plain_name(template: &str, facts: &Facts<'_>, punctuation: &str) -> Result<St
 
 /// Evaluates a template. `insert` gives the output of each action its final form. `fields` are
 /// further fields with their values.
-pub(crate) fn expand(
+pub fn expand(
     template: &str,
     facts: &Facts<'_>,
     fields: &[(&str, &str)],

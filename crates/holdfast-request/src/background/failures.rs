@@ -11,7 +11,7 @@ use crate::features::leases;
 use futures::{FutureExt as _, TryFutureExt as _};
 use holdfast_barrier::{CommitError, Txn};
 use holdfast_contract::{Refusal, mounts};
-use holdfast_engines::sync::{self, Due};
+use holdfast_host::sync::{self, Due};
 use holdfast_lease::LeaseId;
 use holdfast_types::{MountId, NamespaceId};
 use std::panic::AssertUnwindSafe;

@@ -164,7 +164,7 @@ fn namespace_step(txn: &mut Txn, namespace: NamespaceId) -> Result<bool, TxnErro
     if mounts::has_own(txn, namespace)? {
         return Ok(false);
     }
-    holdfast_engines::sync::forget_namespace(txn, namespace)?;
+    holdfast_host::sync::forget_namespace(txn, namespace)?;
     keyring::erase_namespace(txn, namespace)?;
     Ok(true)
 }

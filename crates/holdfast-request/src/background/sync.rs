@@ -10,7 +10,7 @@ use crate::base::outbound;
 use futures::stream::{FuturesUnordered, StreamExt};
 use holdfast_barrier::Barrier;
 use holdfast_contract::{Purpose, Refusal, mounts};
-use holdfast_engines::sync::{self, Due};
+use holdfast_host::sync::{self, Due};
 use holdfast_types::NamespaceId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

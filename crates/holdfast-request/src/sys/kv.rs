@@ -7,7 +7,7 @@ use holdfast_access::{Capability, Rule, acl_of_caller};
 use holdfast_contract::{
     AUTHORIZATION, Call, Context, Field, FieldKind, Guard, Method, Object, Refusal, Reply, Route,
 };
-use holdfast_engines::{KvRestore, KvTransfer};
+use holdfast_host::{KvRestore, KvTransfer};
 use holdfast_types::CanonPath;
 
 const FIELDS: [Field; 4] = [

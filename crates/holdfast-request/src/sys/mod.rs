@@ -86,9 +86,9 @@ pub(crate) static SYSTEM: Kind = Kind::new(
         holdfast_audit::ROUTES,
         audit_search::ROUTES,
         holdfast_engines::SYS_TOOLS,
-        holdfast_engines::MANAGED_KEYS,
-        holdfast_engines::sync::DESTINATIONS,
-        holdfast_engines::sync::ASSOCIATIONS,
+        holdfast_host::MANAGED_KEYS,
+        holdfast_host::sync::DESTINATIONS,
+        holdfast_host::sync::ASSOCIATIONS,
     ],
 )
 .jobs(approvals::JOBS)

@@ -4,7 +4,7 @@ use super::mounts::{OPENLDAP, PLUGIN_VERSION};
 use holdfast_contract::{
     Call, Class, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route, mounts,
 };
-use holdfast_engines::plugin_catalog::{self, Program};
+use holdfast_host::plugin_catalog::{self, Program};
 use holdfast_types::uuid_v4;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;

@@ -20,7 +20,7 @@ const LIST_MAX: usize = 2048;
 const LIST_BYTES_MAX: usize = 256 * 1024;
 
 /// Refuses a text that is longer than `bytes_max`.
-pub(crate) fn check_length(field: &str, text: &str, bytes_max: usize) -> Result<(), Refusal> {
+pub fn check_length(field: &str, text: &str, bytes_max: usize) -> Result<(), Refusal> {
     if text.len() > bytes_max {
         let what = format!("is longer than {bytes_max} bytes");
         return Err(Refusal::field(field, &what));
@@ -67,7 +67,7 @@ pub(crate) fn address(fields: &Fields, field: &str, target: &mut String) -> Resu
 }
 
 /// Replaces trusted CA certificates if the field is given.
-pub(crate) fn ca_pem(fields: &Fields, field: &str, target: &mut String) -> Result<(), Refusal> {
+pub fn ca_pem(fields: &Fields, field: &str, target: &mut String) -> Result<(), Refusal> {
     text(fields, field, target)?;
     check_ca_pem(fields.text(field).unwrap_or_default()).map_err(pem_error(field))?;
     if !target.is_empty() && !is_ca_pem(target) {

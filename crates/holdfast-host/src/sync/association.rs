@@ -2,11 +2,11 @@
 
 use super::copy::{self, Copy, Status};
 use super::{ASSOCIATIONS_MAX, NAME, NAMESPACES_MAX, destination, root, source, used};
-use crate::support::fields::{flag, in_path, text};
 use holdfast_barrier::{Name, ScanGuard, Stored, Txn, TxnError};
 use holdfast_contract::{
     Call, Context, Field, Method, MountEntry, Object, Refusal, Reply, Route, mounts,
 };
+use holdfast_engines::support::fields::{flag, in_path, text};
 use holdfast_types::{MountId, NamespaceId, rfc3339_sortable};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};

@@ -3,9 +3,9 @@
 //! A live version never loses its number or its value, so check-and-set and pinned versions stay correct.
 
 use super::history::History;
-use crate::kv_v2::authors::Author;
-use crate::kv_v2::record::{Deletion, SecretRecord, VERSIONS_MAX, VersionRecord};
 use holdfast_contract::Refusal;
+use holdfast_engines::kv_v2::authors::Author;
+use holdfast_engines::kv_v2::record::{Deletion, SecretRecord, VERSIONS_MAX, VersionRecord};
 use std::collections::BTreeMap;
 
 /// A secret after a restore.

@@ -12,16 +12,16 @@ mod rights;
 
 pub use restore::KvRestore;
 
-use super::config::MountConfig;
-use super::record::{Deletion, SecretRecord};
-use super::{KV_V2, data, names, rotation};
-use crate::kv_v1::{self, KV_V1};
 use crate::sync;
 use history::History;
 use holdfast_contract::{Context, Kind, MountEntry, Refusal, Reply, SecretRead, mounts};
+use holdfast_engines::kv_v1::{self, KV_V1};
+use holdfast_engines::kv_v2::config::MountConfig;
+use holdfast_engines::kv_v2::record::{Deletion, SecretRecord};
+use holdfast_engines::kv_v2::{KV_V2, data, names, rotation};
 use holdfast_types::CanonPath;
 use rights::Rights;
-pub use rights::allows;
+pub(crate) use rights::allows;
 use serde_json::json;
 use std::sync::Arc;
 

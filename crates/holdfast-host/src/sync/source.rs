@@ -1,10 +1,10 @@
 //! The secrets that are copied: KV version 2.
 
 use super::association::{self, Association};
-use crate::kv_v2;
 use holdfast_access::{Capability, acl_of_caller};
 use holdfast_barrier::{Name, Txn, TxnError};
 use holdfast_contract::{Context, MountEntry, Object, Refusal, SecretRead, mounts};
+use holdfast_engines::kv_v2;
 use holdfast_types::{CanonPath, Class, MountId, NamespaceId};
 use std::sync::Arc;
 
@@ -110,7 +110,7 @@ pub(crate) fn is_synced(ctx: &mut Context<'_>, path: &str) -> Result<bool, Refus
 
 /// Called when a secret was deleted. Its copies stay, and the result says where they are, unless the request deletes them too.
 /// They are compared at once, because a new secret with this path can get the same version number.
-pub fn on_delete(
+pub(crate) fn on_delete(
     ctx: &mut Context<'_>,
     path: &str,
     with_copies: bool,

@@ -3,9 +3,9 @@
 //! Nothing here is in a node's memory. A node compares the revision of its process with the
 //! catalog's before each task, so a change applies to all nodes with the transaction.
 
-use super::{database_plugins, plugin_program};
 use holdfast_barrier::{FormatGate, Name, ScanGuard, Stored};
 use holdfast_contract::{BoxFuture, Context, Lookup, LookupError, PluginEntry, Refusal, Work};
+use holdfast_engines::{check_supported, database_plugins, plugin_program};
 use holdfast_types::{Class, NamespaceId, uuid_v4};
 use semver::Version;
 use serde::{Deserialize, Serialize};
@@ -104,7 +104,7 @@ fn store(ctx: &mut Context<'_>, name: &str, mut programs: Vec<Program>) -> Resul
     Ok(ctx.txn.store(&name, &Plugin { versions })?)
 }
 
-pub fn entry(program: Program) -> PluginEntry {
+pub(crate) fn entry(program: Program) -> PluginEntry {
     PluginEntry {
         version: program.version,
         command: program.command,
@@ -132,7 +132,7 @@ pub fn find(ctx: &mut Context<'_>, name: &str, version: &str) -> Result<Option<P
 }
 
 /// Like [`find`], but an empty version falls back to the highest.
-pub fn choose(
+pub(crate) fn choose(
     ctx: &mut Context<'_>,
     name: &str,
     version: &str,
@@ -148,7 +148,7 @@ fn check(program: &Program) -> Result<(), Refusal> {
         let text = format!("must have at most {NAME_BYTES_MAX} letters, digits and `-_.`");
         return Err(Refusal::field("name", &text));
     }
-    super::settings::check_supported("name", &program.name)?;
+    check_supported("name", &program.name)?;
     if database_plugins().any(|built_in| built_in == program.name) {
         let text = "is that of a built-in plugin, which cannot be replaced; choose another name";
         return Err(Refusal::field("name", text));

@@ -5,9 +5,9 @@ use super::connect::{self, Settings};
 use super::google;
 use super::names::{Case, Names};
 use super::refused::{self, CLOUD, NETWORK};
-use crate::support::fields::{flag, joined, list, secret, text};
 use holdfast_connectors::secret_store::SecretStore;
 use holdfast_contract::{Field, Refusal};
+use holdfast_engines::support::fields::{flag, joined, list, secret, text};
 
 /// A type of destinations.
 pub(super) struct Kind {

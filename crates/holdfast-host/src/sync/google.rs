@@ -1,8 +1,8 @@
 //! The settings of a destination in Google Secret Manager that say how secrets are written.
 
-use crate::support::fields::{flag, list, map, text};
 use holdfast_connectors::google::SecretOptions;
 use holdfast_contract::{Field, Refusal};
+use holdfast_engines::support::fields::{flag, list, map, text};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 

@@ -30,13 +30,12 @@ mod source;
 
 pub use association::ROUTES as ASSOCIATIONS;
 pub use destination::ROUTES as DESTINATIONS;
-pub(crate) use source::is_synced;
-pub use source::on_delete;
+pub(crate) use source::{is_synced, on_delete};
 
-use crate::support::fields::in_path;
 use association::Association;
 use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
 use holdfast_contract::{Context, Field, Refusal, mounts};
+use holdfast_engines::support::fields::in_path;
 use holdfast_types::{Class, MountId, NamespaceId};
 
 /// Maximum number of sync associations per namespace. One transaction can change all of them.

@@ -1,8 +1,8 @@
 //! Settings of Vault Enterprise's destinations that Holdfast does not implement.
 
-use crate::support::fields::refused;
 use holdfast_contract::Field;
 use holdfast_contract::FieldKind::{Duration, Integer, IntegerList, Text, TextList, TextMap};
+use holdfast_engines::support::fields::refused;
 
 const NETWORK_WHY: &str =
     "The node's outbound rules decide which addresses a destination can reach.";

@@ -3,8 +3,8 @@
 use super::association::Association;
 use super::destination::Destination;
 use super::kinds::{self, Kind};
-use crate::support::template::{Budget, Facts, expand};
 use holdfast_contract::{Context, Refusal, mounts, namespaces};
+use holdfast_engines::support::template::{Budget, Facts, expand};
 
 /// The letters that a system uses.
 #[derive(Clone, Copy, PartialEq, Eq)]

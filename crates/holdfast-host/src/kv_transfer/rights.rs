@@ -6,12 +6,12 @@
 
 use super::Place;
 use super::history::History;
-use crate::kv_v2::record::SecretRecord;
-use crate::support::object;
 use holdfast_access::{Acl, Capability, Inputs, Missing, acl_of_caller};
 use holdfast_contract::{
     Context, Kind, MountEntry, Object, Operation, Refusal, decode, route_call,
 };
+use holdfast_engines::kv_v2::record::SecretRecord;
+use holdfast_engines::support::object;
 use holdfast_types::CanonPath;
 
 const VISIBLE: &str = "a policy must allow access to the source and to the destination";
@@ -25,7 +25,7 @@ const PARAMETERS: &str = "the parameter constraints of a policy do not allow a v
 const DEMANDS: &str = "a policy demands an MFA code, an approval or response wrapping for the source or the destination, which a move or a copy cannot provide; read and write the secret instead";
 
 /// See [`holdfast_contract::Host::allows`].
-pub fn allows(
+pub(crate) fn allows(
     ctx: &mut Context<'_>,
     operation: Operation,
     path: &str,

@@ -7,13 +7,13 @@ use super::kinds::{
     Kind,
 };
 use super::{NAME, copy, names, root, source};
-use crate::support::fields::{flag, in_path};
-use crate::support::input;
 use holdfast_barrier::{FormatGate, Name, ScanGuard, Stored, TxnError};
 use holdfast_connectors::secret_store::SecretStore;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Method, Object, Refusal, Reply, Route, Value, mounts,
 };
+use holdfast_engines::support::fields::{flag, in_path};
+use holdfast_engines::support::input;
 use holdfast_types::{MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};

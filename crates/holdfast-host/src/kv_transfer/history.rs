@@ -1,14 +1,14 @@
 //! Reads, writes and erases a secret with all its versions, in either version of KV.
 
 use super::Place;
-use crate::kv_v1;
-use crate::kv_v2::authors::{Action, Author};
-use crate::kv_v2::record::{
-    Deletion, MAX_VERSIONS_DEFAULT, SecretRecord, VersionRecord, WrittenBy,
-};
-use crate::kv_v2::{inherited, names, response};
 use holdfast_barrier::Name;
 use holdfast_contract::{Context, LastRead, Object, Refusal};
+use holdfast_engines::kv_v1;
+use holdfast_engines::kv_v2::authors::{Action, Author};
+use holdfast_engines::kv_v2::record::{
+    Deletion, MAX_VERSIONS_DEFAULT, SecretRecord, VersionRecord, WrittenBy,
+};
+use holdfast_engines::kv_v2::{inherited, names, response};
 use holdfast_types::limits::{RECORD_PLAINTEXT_BYTES_MAX, TXN_BYTES_MAX, TXN_WRITES_MAX};
 use std::sync::Arc;
 use zeroize::Zeroizing;

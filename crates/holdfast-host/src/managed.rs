@@ -6,14 +6,14 @@
 //! The record contains the public key, and each signature is checked with it. So a node whose module has another key with the
 //! same label reports that, and does no harm.
 
-use crate::support::fields::{flag, inert, number, public};
-use crate::support::listing::{self, AFTER, LIMIT};
-use crate::support::new_key;
 use holdfast_barrier::{Appended, FormatGate, Name, Stored};
 use holdfast_contract::{
     BoxFuture, Call, Context, Field, FieldKind, Fields, Guard, InertFields, KeyModules, Lookup,
     LookupError, ManagedResults, ManagedTasks, Method, Refusal, Reply, Route, Work, mounts,
 };
+use holdfast_engines::support::fields::{flag, inert, number, public};
+use holdfast_engines::support::listing::{self, AFTER, LIMIT};
+use holdfast_engines::support::new_key;
 use holdfast_keys::{
     Hash, KeyType, ModuleError, ModuleRequest, ModuleTask, PublicKey, RsaPadding, Scheme,
 };
@@ -100,14 +100,14 @@ pub static MANAGED_KEYS: &[Route] = &[
 
 /// The record of a managed key.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct ManagedKey {
+pub(crate) struct ManagedKey {
     module: String,
     label: String,
     any_mount: bool,
     may_generate: bool,
-    pub public: PublicKey,
+    pub(crate) public: PublicKey,
     /// The hash with which the module decrypts RSA-OAEP; `None` if it does not decrypt with this key.
-    pub oaep: Option<Hash>,
+    pub(crate) oaep: Option<Hash>,
     inert: InertFields,
 }
 
@@ -131,7 +131,7 @@ fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
 }
 
 /// The managed key with this name, if the mount may use it.
-pub fn find(ctx: &mut Context<'_>, name: &str) -> Result<Arc<ManagedKey>, Refusal> {
+pub(crate) fn find(ctx: &mut Context<'_>, name: &str) -> Result<Arc<ManagedKey>, Refusal> {
     let refuse = |what: &str| Err(Refusal::field("managed_key_name", what));
     if ctx.namespace != NamespaceId::ROOT {
         return refuse("is possible only in the root namespace");
@@ -233,7 +233,10 @@ fn is_valid(task: &Task, done: &[u8]) -> bool {
 ///
 /// # Errors
 /// [`Refusal::Waiting`], [`Refusal::Upstream`] if a module cannot be used, and when there are too many tasks.
-pub fn run(ctx: &mut Context<'_>, tasks: ManagedTasks) -> Result<Arc<ManagedResults>, Refusal> {
+pub(crate) fn run(
+    ctx: &mut Context<'_>,
+    tasks: ManagedTasks,
+) -> Result<Arc<ManagedResults>, Refusal> {
     if tasks.len() > TASKS_MAX {
         let what = format!("must have at most {TASKS_MAX} items for a key of this type");
         return Err(Refusal::field("batch_input", &what));
