@@ -11,8 +11,8 @@ use holdfast_barrier::{
     Txn, TxnError,
 };
 use holdfast_contract::{
-    Call, Client, Context, Guard, KeyModules, Kinds, Lookups, Method, MountEntry, NoModules,
-    Operation, Refusal, Reply, Route, Run, decode, mounts, route_call,
+    Call, Client, Guard, KeyModules, Kinds, Lookups, Method, MountEntry, NoModules, Operation,
+    Refusal, Reply, Route, Run, SysContext, decode, mounts, route_call,
 };
 use holdfast_lease::{Expiring, due};
 use holdfast_machine::testing::MemoryReplica;
@@ -285,7 +285,7 @@ pub(crate) fn evaluate(
         panic!("a handler")
     };
     let no_modules: Arc<dyn KeyModules> = Arc::new(NoModules);
-    let mut ctx = Context {
+    let mut ctx = SysContext {
         txn,
         mount: &mount,
         namespace: NS,

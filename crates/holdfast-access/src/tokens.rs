@@ -11,7 +11,7 @@ use crate::token::{
     revoke, token_key, tokens_name, user_anchor, validate,
 };
 use holdfast_barrier::{Bounded, ScanGuard, Txn, TxnError};
-use holdfast_contract::{Context, Refusal, Reply};
+use holdfast_contract::{Refusal, Reply, SysContext};
 use holdfast_lease::limits::role_of;
 use holdfast_types::limits::TOKEN_DEPTH_MAX;
 use holdfast_types::{MountId, NamespaceId};
@@ -119,7 +119,7 @@ impl TokenSearch {
     /// Examines the next tokens. Breaks at the last one, and when more than `limit` are wanted.
     fn examine(
         mut self,
-        ctx: &mut Context<'_>,
+        ctx: &mut SysContext<'_>,
         count: usize,
         limit: usize,
         wanted: impl Fn(&TokenRecord) -> bool,
@@ -158,7 +158,7 @@ impl TokenSearch {
 /// # Errors
 /// When the state cannot be read.
 pub fn search(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     limit: usize,
     wanted: impl Fn(&TokenRecord) -> bool,
 ) -> Result<ControlFlow<Bounded<TokenRecords>, Reply>, TxnError> {
@@ -173,7 +173,7 @@ pub fn search(
 /// # Errors
 /// When the state cannot be read.
 pub fn search_once(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     limit: usize,
     wanted: impl Fn(&TokenRecord) -> bool,
 ) -> Result<Bounded<TokenRecords>, TxnError> {
@@ -255,7 +255,7 @@ pub fn with_descendants(
 ///
 /// # Errors
 /// When the state cannot be read.
-pub fn find(ctx: &mut Context<'_>, token: &str) -> Result<Option<Arc<TokenRecord>>, Refusal> {
+pub fn find(ctx: &mut SysContext<'_>, token: &str) -> Result<Option<Arc<TokenRecord>>, Refusal> {
     Ok(crate::routes::find_token(ctx, token.trim())?.map(|valid| valid.record))
 }
 

@@ -5,7 +5,8 @@ use crate::hasher::Hasher;
 use crate::settings::{DEVICES_MAX, Entry, HEADERS_MAX, IS_STREAM, Settings, audited};
 use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Guard, InertFields, Method, Object, Refusal, Reply, Route,
+    Call, Field, FieldKind, Guard, InertFields, Object, Refusal, Reply, Route, SysContext,
+    SysMethod,
 };
 use holdfast_types::rfc3339;
 use holdfast_types::{Class, NamespaceId};
@@ -53,7 +54,7 @@ pub static ROUTES: &[Route] = &[
         "audit",
         "Lists the audit devices.",
         &[],
-        &[Method::read(list)],
+        &[SysMethod::read(list)],
     )
     .guard(Guard::Sudo),
     Route::new(
@@ -75,7 +76,7 @@ pub static ROUTES: &[Route] = &[
             ),
             LOCAL,
         ],
-        &[Method::write(enable), Method::delete(disable)],
+        &[SysMethod::write(enable), SysMethod::delete(disable)],
     )
     .guard(Guard::Sudo),
     Route::new(
@@ -85,21 +86,21 @@ pub static ROUTES: &[Route] = &[
             PATH,
             Field::new("input", FieldKind::Text, "The value to hash.").required(),
         ],
-        &[Method::query(hash)],
+        &[SysMethod::query(hash)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "audit-checkpoints",
         "Shows the latest checkpoint of each audit device and node, for verifying audit logs.",
         &[],
-        &[Method::read(list_checkpoints)],
+        &[SysMethod::read(list_checkpoints)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "config/auditing/request-headers",
         "Lists the audited request headers.",
         &[],
-        &[Method::read(list_headers)],
+        &[SysMethod::read(list_headers)],
     )
     .guard(Guard::Sudo),
     Route::new(
@@ -117,15 +118,15 @@ pub static ROUTES: &[Route] = &[
             .public(),
         ],
         &[
-            Method::read(show_header), Method::write(add_header),
-            Method::delete(remove_header),
+            SysMethod::read(show_header), SysMethod::write(add_header),
+            SysMethod::delete(remove_header),
         ],
     )
     .guard(Guard::Sudo),
 ];
 
 /// All namespaces share the devices, so only the root namespace can change them.
-fn settings(ctx: &mut Context<'_>) -> Result<Settings, Refusal> {
+fn settings(ctx: &mut SysContext<'_>) -> Result<Settings, Refusal> {
     if ctx.namespace != NamespaceId::ROOT {
         let text = "audit devices are managed in the root namespace";
         return Err(Refusal::Invalid(text.to_owned()));
@@ -133,7 +134,7 @@ fn settings(ctx: &mut Context<'_>) -> Result<Settings, Refusal> {
     Ok((*Settings::load(ctx.txn)?).clone())
 }
 
-fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let mut devices = Object::new();
     let entries = settings(ctx)?.devices;
     for entry in &entries {
@@ -171,7 +172,7 @@ fn path(call: &Call) -> Result<String, Refusal> {
     Ok(path.to_owned())
 }
 
-fn enable(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn enable(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut settings = settings(ctx)?;
     let path = path(call)?;
     let kind = call.fields.text("type").unwrap_or_default();
@@ -240,7 +241,7 @@ fn enable(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 /// Succeeds if the device does not exist, so that clients can repeat the call.
-fn disable(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn disable(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut settings = settings(ctx)?;
     let path = path(call)?;
     let count = settings.devices.len();
@@ -252,7 +253,7 @@ fn disable(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(Reply::none())
 }
 
-fn hash(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn hash(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let settings = settings(ctx)?;
     let path = path(call)?;
     let device = settings.devices.iter().find(|device| device.path == path);
@@ -263,7 +264,7 @@ fn hash(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(Reply::doubled(json!({ "hash": hasher.text(input) })))
 }
 
-fn list_checkpoints(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn list_checkpoints(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     settings(ctx)?;
     let shown = checkpoints::newest(ctx.txn)?.into_iter().map(|known| {
         json!({
@@ -286,13 +287,13 @@ fn shown_headers<'a>(headers: impl Iterator<Item = (&'a str, bool)>) -> Object {
         .collect()
 }
 
-fn list_headers(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn list_headers(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let settings = settings(ctx)?;
     let headers = shown_headers(audited(&settings.headers));
     Ok(Reply::doubled(json!({ "headers": headers })))
 }
 
-fn show_header(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn show_header(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let settings = settings(ctx)?;
     // Terraform looks for the name as it sent it.
     let (given, name) = (call.written_name("header"), call.param("header"));
@@ -305,7 +306,7 @@ fn show_header(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(Reply::doubled(Json::Object(shown_headers(shown))))
 }
 
-fn add_header(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn add_header(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut settings = settings(ctx)?;
     let name = call.param("header").to_owned();
     let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
@@ -323,7 +324,7 @@ fn add_header(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(Reply::none())
 }
 
-fn remove_header(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn remove_header(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut settings = settings(ctx)?;
     let name = call.param("header");
     settings.headers.retain(|(known, _)| known != name);

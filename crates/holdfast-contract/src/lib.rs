@@ -69,3 +69,4 @@ pub use route::{
 };
 pub use routing::{WRITTEN_NAME, route_call};
 pub use settings::{Compatibility, NamespaceLimits, NodeSettings};
+pub use {Context as SysContext, Import as SysImport, Method as SysMethod};

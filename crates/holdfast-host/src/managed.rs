@@ -8,8 +8,8 @@
 
 use holdfast_barrier::{Appended, FormatGate, Name, Stored};
 use holdfast_contract::{
-    BoxFuture, Call, Context, Field, FieldKind, Fields, Guard, InertFields, KeyModules, Lookup,
-    LookupError, ManagedResults, ManagedTasks, Method, Refusal, Reply, Route, Work, mounts,
+    BoxFuture, Call, Field, FieldKind, Fields, Guard, InertFields, KeyModules, Lookup, LookupError,
+    ManagedResults, ManagedTasks, Refusal, Reply, Route, SysContext, SysMethod, Work, mounts,
 };
 use holdfast_engines::support::fields::{flag, inert, number, public};
 use holdfast_engines::support::listing::{self, AFTER, LIMIT};
@@ -53,7 +53,7 @@ pub static MANAGED_KEYS: &[Route] = &[
         "managed-keys/pkcs11",
         "Lists the managed keys.",
         &[AFTER, LIMIT],
-        &[Method::list(list)],
+        &[SysMethod::list(list)],
     )
     .guard(Guard::Sudo),
     Route::new(
@@ -81,9 +81,9 @@ pub static MANAGED_KEYS: &[Route] = &[
             INERT[3],
         ],
         &[
-            Method::read(read),
-            Method::write(write),
-            Method::delete(delete),
+            SysMethod::read(read),
+            SysMethod::write(write),
+            SysMethod::delete(delete),
         ],
     )
     .vault_requires_create(exists)
@@ -92,7 +92,7 @@ pub static MANAGED_KEYS: &[Route] = &[
         "managed-keys/pkcs11/{name}/test/sign",
         "Checks that the node that receives the request can use the key.",
         &[NAME],
-        &[Method::query(test)],
+        &[SysMethod::query(test)],
     )
     .vault_requires_create(exists)
     .guard(Guard::Sudo),
@@ -125,13 +125,13 @@ fn records() -> Name {
         .with("managed-key")
 }
 
-fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
+fn exists(ctx: &mut SysContext<'_>, call: &Call) -> Result<bool, Refusal> {
     ctx.require_root_namespace()?;
     Ok(ctx.txn.contains(&records().with(call.param("name")))?)
 }
 
 /// The managed key with this name, if the mount may use it.
-pub(crate) fn find(ctx: &mut Context<'_>, name: &str) -> Result<Arc<ManagedKey>, Refusal> {
+pub(crate) fn find(ctx: &mut SysContext<'_>, name: &str) -> Result<Arc<ManagedKey>, Refusal> {
     let refuse = |what: &str| Err(Refusal::field("managed_key_name", what));
     if ctx.namespace != NamespaceId::ROOT {
         return refuse("is possible only in the root namespace");
@@ -156,7 +156,7 @@ struct Task {
 }
 
 impl ManagedKey {
-    fn task(&self, ctx: &Context<'_>, task: ModuleTask) -> Task {
+    fn task(&self, ctx: &SysContext<'_>, task: ModuleTask) -> Task {
         Task {
             public: self.public.clone(),
             request: ModuleRequest {
@@ -234,7 +234,7 @@ fn is_valid(task: &Task, done: &[u8]) -> bool {
 /// # Errors
 /// [`Refusal::Waiting`], [`Refusal::Upstream`] if a module cannot be used, and when there are too many tasks.
 pub(crate) fn run(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     tasks: ManagedTasks,
 ) -> Result<Arc<ManagedResults>, Refusal> {
     if tasks.len() > TASKS_MAX {
@@ -330,7 +330,7 @@ impl Inspect {
 }
 
 fn inspect(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     module: &str,
     label: &str,
     task: ModuleTask,
@@ -378,18 +378,18 @@ const CURVES: [(&str, KeyType); 3] = [
     ("P521", KeyType::EcdsaP521),
 ];
 
-fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     listing::list(ctx, call, &records())
 }
 
-fn stored(ctx: &mut Context<'_>, call: &Call) -> Result<Arc<ManagedKey>, Refusal> {
+fn stored(ctx: &mut SysContext<'_>, call: &Call) -> Result<Arc<ManagedKey>, Refusal> {
     ctx.require_root_namespace()?;
     let found = ctx.txn.load(&records().with(call.param("name")))?;
     found.ok_or(Refusal::NotFound)
 }
 
-fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(shown(call.param("name"), &*stored(ctx, call)?))
 }
 
@@ -417,7 +417,7 @@ fn text(fields: &Fields, name: &str, old: Option<&String>) -> Result<String, Ref
     Ok(text.to_owned())
 }
 
-fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let (name, fields) = (call.param("name"), &call.fields);
     let valid = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
@@ -472,7 +472,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(shown(name, &key))
 }
 
-fn test(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn test(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let key = stored(ctx, call)?;
     let found = inspect(ctx, &key.module, &key.label, ModuleTask::PublicKey)?;
     match &*found {
@@ -482,7 +482,7 @@ fn test(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     }
 }
 
-fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn delete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let name = call.param("name");
     ctx.txn

@@ -4,7 +4,7 @@ use crate::{kv_transfer, managed, plugin_catalog, sync};
 use holdfast_access::{passwords, tokens};
 use holdfast_barrier::TxnError;
 use holdfast_contract::{
-    Context, Host, Lease, ManagedResults, ManagedTasks, Object, Operation, PluginEntry, Refusal,
+    Host, Lease, ManagedResults, ManagedTasks, Object, Operation, PluginEntry, Refusal, SysContext,
     mounts,
 };
 use holdfast_keys::{Hash, PublicKey};
@@ -14,11 +14,11 @@ use zeroize::Zeroizing;
 
 /// The host of a context's mount.
 #[must_use]
-pub fn of_mount(ctx: Context<'_>) -> Box<dyn Host + '_> {
+pub fn of_mount(ctx: SysContext<'_>) -> Box<dyn Host + '_> {
     Box::new(MountHost(ctx))
 }
 
-struct MountHost<'a>(Context<'a>);
+struct MountHost<'a>(SysContext<'a>);
 
 impl MountHost<'_> {
     fn lease_id(&self, path: &str) -> LeaseId {

@@ -4,7 +4,7 @@
 //! catalog's before each task, so a change applies to all nodes with the transaction.
 
 use holdfast_barrier::{FormatGate, Name, ScanGuard, Stored};
-use holdfast_contract::{BoxFuture, Context, Lookup, LookupError, PluginEntry, Refusal, Work};
+use holdfast_contract::{BoxFuture, Lookup, LookupError, PluginEntry, Refusal, SysContext, Work};
 use holdfast_engines::{check_supported, database_plugins, plugin_program};
 use holdfast_types::{Class, NamespaceId, uuid_v4};
 use semver::Version;
@@ -75,7 +75,7 @@ fn normal_version(text: &str) -> Option<String> {
 ///
 /// # Errors
 /// When the state cannot be read.
-pub fn all(ctx: &mut Context<'_>) -> Result<Vec<Program>, Refusal> {
+pub fn all(ctx: &mut SysContext<'_>) -> Result<Vec<Program>, Refusal> {
     let mut all = Vec::new();
     for child in ctx.txn.list(&folder(), ScanGuard::PointInTime)? {
         all.extend(versions(ctx, &child.segment)?);
@@ -83,7 +83,7 @@ pub fn all(ctx: &mut Context<'_>) -> Result<Vec<Program>, Refusal> {
     Ok(all)
 }
 
-fn versions(ctx: &mut Context<'_>, name: &str) -> Result<Vec<Program>, Refusal> {
+fn versions(ctx: &mut SysContext<'_>, name: &str) -> Result<Vec<Program>, Refusal> {
     if ctx.namespace != NamespaceId::ROOT || !is_name(name) {
         return Ok(Vec::new());
     }
@@ -94,7 +94,7 @@ fn versions(ctx: &mut Context<'_>, name: &str) -> Result<Vec<Program>, Refusal> 
     Ok(entries.map(|entry| plugin_program(name, entry)).collect())
 }
 
-fn store(ctx: &mut Context<'_>, name: &str, mut programs: Vec<Program>) -> Result<(), Refusal> {
+fn store(ctx: &mut SysContext<'_>, name: &str, mut programs: Vec<Program>) -> Result<(), Refusal> {
     let name = folder().with(name);
     if programs.is_empty() {
         return Ok(ctx.txn.delete(&name)?);
@@ -115,7 +115,7 @@ pub(crate) fn entry(program: Program) -> PluginEntry {
     }
 }
 
-fn new_revision(ctx: &Context<'_>) -> String {
+fn new_revision(ctx: &SysContext<'_>) -> String {
     let mut random = [0; 16];
     ctx.txn.fill_random(&mut random);
     uuid_v4(random)
@@ -125,7 +125,11 @@ fn new_revision(ctx: &Context<'_>) -> String {
 ///
 /// # Errors
 /// When the state cannot be read.
-pub fn find(ctx: &mut Context<'_>, name: &str, version: &str) -> Result<Option<Program>, Refusal> {
+pub fn find(
+    ctx: &mut SysContext<'_>,
+    name: &str,
+    version: &str,
+) -> Result<Option<Program>, Refusal> {
     let version = normal_version(version);
     let mut programs = versions(ctx, name)?.into_iter();
     Ok(programs.find(|program| Some(&program.version) == version.as_ref()))
@@ -133,7 +137,7 @@ pub fn find(ctx: &mut Context<'_>, name: &str, version: &str) -> Result<Option<P
 
 /// Like [`find`], but an empty version falls back to the highest.
 pub(crate) fn choose(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     name: &str,
     version: &str,
 ) -> Result<Option<Program>, Refusal> {
@@ -173,7 +177,7 @@ fn check(program: &Program) -> Result<(), Refusal> {
 ///
 /// # Errors
 /// [`Refusal::Invalid`] when a field is wrong or the plugin does not start.
-pub fn register(ctx: &mut Context<'_>, mut program: Program) -> Result<(), Refusal> {
+pub fn register(ctx: &mut SysContext<'_>, mut program: Program) -> Result<(), Refusal> {
     ctx.require_root_namespace()?;
     check(&program)?;
     program.sha256.make_ascii_lowercase();
@@ -215,7 +219,7 @@ pub fn register(ctx: &mut Context<'_>, mut program: Program) -> Result<(), Refus
 ///
 /// # Errors
 /// When the state cannot be read.
-pub fn deregister(ctx: &mut Context<'_>, name: &str, version: &str) -> Result<(), Refusal> {
+pub fn deregister(ctx: &mut SysContext<'_>, name: &str, version: &str) -> Result<(), Refusal> {
     let Some(found) = find(ctx, name, version)? else {
         return Ok(());
     };
@@ -228,7 +232,7 @@ pub fn deregister(ctx: &mut Context<'_>, name: &str, version: &str) -> Result<()
 ///
 /// # Errors
 /// [`Refusal::Upstream`] when one of its versions does not start on this node. Nothing is replaced then.
-pub fn reload(ctx: &mut Context<'_>, name: &str) -> Result<bool, Refusal> {
+pub fn reload(ctx: &mut SysContext<'_>, name: &str) -> Result<bool, Refusal> {
     let mut programs = versions(ctx, name)?;
     if programs.is_empty() {
         return Ok(false);

@@ -6,8 +6,8 @@ use crate::input::{
 };
 use crate::store::{Entity, Group, Record, Store, StoredAlias, name_taken};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, InertFields, Method, Object, Refusal, Reply, Route, join,
-    mounts,
+    Call, Field, FieldKind, InertFields, Method, Object, Refusal, Reply, Route, SysContext,
+    SysMethod, join, mounts,
 };
 use holdfast_types::rfc3339;
 use serde_json::{Value as Json, json};
@@ -66,12 +66,12 @@ pub(crate) const INERT: [Field; 2] = [
 static OF_ENTITY: [Field; 7] = join(FIELDS, INERT);
 static OF_ENTITY_BY_ID: [Field; 7] = join(BY_ID, INERT);
 
-static WRITE: &[Method] = &[Method::write(write::<Entity>)];
-static LIST: &[Method] = &[Method::list(list::<Entity>)];
+static WRITE: &[Method] = &[SysMethod::write(write::<Entity>)];
+static LIST: &[Method] = &[SysMethod::list(list::<Entity>)];
 static ONE: &[Method] = &[
-    Method::read(read::<Entity>),
-    Method::write(write::<Entity>),
-    Method::delete(delete::<Entity>),
+    SysMethod::read(read::<Entity>),
+    SysMethod::write(write::<Entity>),
+    SysMethod::delete(delete::<Entity>),
 ];
 
 pub(crate) static ROUTES: &[Route] = &[
@@ -133,22 +133,22 @@ pub(crate) static ROUTES: &[Route] = &[
         "group-alias",
         "Creates or changes the alias of an external group.",
         &FIELDS,
-        &[Method::write(write::<Group>)],
+        &[SysMethod::write(write::<Group>)],
     ),
     Route::new(
         "group-alias/id",
         "Lists the aliases of groups.",
         &[AFTER, LIMIT],
-        &[Method::list(list::<Group>)],
+        &[SysMethod::list(list::<Group>)],
     ),
     Route::new(
         "group-alias/id/{id}",
         "The alias of an external group.",
         &BY_ID,
         &[
-            Method::read(read::<Group>),
-            Method::write(write::<Group>),
-            Method::delete(delete::<Group>),
+            SysMethod::read(read::<Group>),
+            SysMethod::write(write::<Group>),
+            SysMethod::delete(delete::<Group>),
         ],
     ),
 ];
@@ -195,7 +195,7 @@ impl Aliased for Group {
 
 /// An alias for a response.
 pub(crate) fn show(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     owner: &impl Record,
     alias: &StoredAlias,
 ) -> Result<Object, Refusal> {
@@ -237,14 +237,14 @@ fn find<T: Record>(store: &mut Store<'_>, id: &str) -> Result<Option<(Arc<T>, us
     }))
 }
 
-fn read<T: Record>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn read<T: Record>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let found = find::<T>(&mut Store::of(ctx), call.param("id"))?;
     let (owner, at) = found.ok_or(Refusal::NotFound)?;
     let subject = owner.subject();
     Ok(Reply::data(show(ctx, &*owner, &subject.aliases[at])?))
 }
 
-fn list<T: Record>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn list<T: Record>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut store = Store::of(ctx);
     let names = store.names::<T>("-alias");
     let keys = page(&mut store, call, &names)?;
@@ -257,7 +257,7 @@ fn list<T: Record>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
     })
 }
 
-fn delete<T: Aliased>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn delete<T: Aliased>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut store = Store::of(ctx);
     if let Some((owner, at)) = find::<T>(&mut store, call.param("id"))? {
         remove(&mut store, &owner, at)?;
@@ -280,7 +280,7 @@ pub(crate) fn remove<T: Aliased>(
 
 /// Creates an alias, or changes the one with the given id, or else with the given mount and name. It can move to
 /// another owner.
-fn write<T: Aliased>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn write<T: Aliased>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let id = Some(call.param("id")).filter(|id| !id.is_empty());
     let mut known = None;
     if let Some(id) = id.or_else(|| text(call, "id")) {

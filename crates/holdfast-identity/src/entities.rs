@@ -11,7 +11,7 @@ use crate::records::{
 };
 use crate::store::{Entity, Record, Store};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, LeaseReply, Method, Object, Refusal, Reply, Route, join,
+    Call, Field, FieldKind, LeaseReply, Object, Refusal, Reply, Route, SysContext, SysMethod, join,
 };
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
@@ -52,22 +52,22 @@ pub(crate) static ROUTES: &[Route] = &[
             public("id", FieldKind::Text, "The ID of an entity to change."),
             public("name", FieldKind::Text, "The name; random by default."),
         ),
-        &[Method::write(write::<Entity>)],
+        &[SysMethod::write(write::<Entity>)],
     ),
     Route::new(
         "entity/id",
         "Lists entities by ID.",
         LIST,
-        &[Method::list(list_ids::<Entity>)],
+        &[SysMethod::list(list_ids::<Entity>)],
     ),
     Route::new(
         "entity/id/{id}",
         "An entity, by ID.",
         &writable(ID, public("name", FieldKind::Text, "A new name.")),
         &[
-            Method::read(read_by_id::<Entity>),
-            Method::write(write_by_id::<Entity>),
-            Method::delete(delete_by_id::<Entity>),
+            SysMethod::read(read_by_id::<Entity>),
+            SysMethod::write(write_by_id::<Entity>),
+            SysMethod::delete(delete_by_id::<Entity>),
         ],
     )
     .merges(),
@@ -75,16 +75,16 @@ pub(crate) static ROUTES: &[Route] = &[
         "entity/name",
         "Lists entities by name.",
         &[AFTER_NAME, LIMIT],
-        &[Method::list(list_names::<Entity>)],
+        &[SysMethod::list(list_names::<Entity>)],
     ),
     Route::new(
         "entity/name/{name*}",
         "An entity, by name.",
         &writable(NAME, SAME_ID),
         &[
-            Method::read(read_by_name::<Entity>),
-            Method::write(write_by_name::<Entity>),
-            Method::delete(delete_by_name::<Entity>),
+            SysMethod::read(read_by_name::<Entity>),
+            SysMethod::write(write_by_name::<Entity>),
+            SysMethod::delete(delete_by_name::<Entity>),
         ],
     )
     .merges(),
@@ -97,7 +97,7 @@ pub(crate) static ROUTES: &[Route] = &[
             "The IDs of the entities.",
         )
         .required()],
-        &[Method::write(delete_several)],
+        &[SysMethod::write(delete_several)],
     ),
     Route::new(
         "entity/merge",
@@ -126,20 +126,20 @@ pub(crate) static ROUTES: &[Route] = &[
                 "If both entities have an alias on the same mount: the IDs of those to keep.",
             ),
         ],
-        &[Method::write(merge)],
+        &[SysMethod::write(merge)],
     ),
     Route::new(
         "lookup/entity",
         "Finds an entity.",
         crate::input::CRITERIA,
-        &[Method::query(look_up::<Entity>)],
+        &[SysMethod::query(look_up::<Entity>)],
     ),
 ];
 
 impl Managed for Entity {
     const UNKNOWN_ID: &'static str = "is not the id of an entity (entity not found from id)";
 
-    fn show(&self, ctx: &mut Context<'_>) -> Result<Object, Refusal> {
+    fn show(&self, ctx: &mut SysContext<'_>) -> Result<Object, Refusal> {
         let aliases = show_aliases(self, ctx)?;
         let mut store = Store::of(ctx);
         let direct = store.direct_groups(self)?;
@@ -163,7 +163,7 @@ impl Managed for Entity {
         Ok(data)
     }
 
-    fn summary(&self, ctx: &mut Context<'_>) -> Result<Object, Refusal> {
+    fn summary(&self, ctx: &mut SysContext<'_>) -> Result<Object, Refusal> {
         let mut data = Object::new();
         data.insert("name".to_owned(), self.subject.name.as_str().into());
         if !self.subject.aliases.is_empty() {
@@ -225,7 +225,7 @@ fn several<'a>(call: &'a Call, field: &str) -> Result<&'a [String], Refusal> {
     Ok(limited(call, field, AT_ONCE_MAX)?.unwrap_or_default())
 }
 
-fn delete_several(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn delete_several(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut store = Store::of(ctx);
     let mut deleted = 0;
     let ids = limited(call, "entity_ids", BATCH_MAX)?.unwrap_or_default();
@@ -249,7 +249,7 @@ fn delete_several(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> 
     })
 }
 
-fn merge(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn merge(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let from = several(call, "from_entity_ids")?;
     let keep = several(call, "conflicting_alias_ids_to_keep")?;
     let unknown = |field| move || Refusal::field(field, Entity::UNKNOWN_ID);

@@ -12,7 +12,7 @@ use crate::records::{
 use crate::store::{Group, Store, name_taken};
 use holdfast_barrier::{FormatGate, ScanGuard, TxnError};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Method, Object, Refusal, Reply, Route, join,
+    Call, Field, FieldKind, Object, Refusal, Reply, Route, SysContext, SysMethod, join,
 };
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
@@ -61,22 +61,22 @@ pub(crate) static ROUTES: &[Route] = &[
             public("id", FieldKind::Text, "The ID of a group to change."),
             public("name", FieldKind::Text, "The name; random by default."),
         ),
-        &[Method::write(write::<Group>)],
+        &[SysMethod::write(write::<Group>)],
     ),
     Route::new(
         "group/id",
         "Lists groups by ID.",
         LIST,
-        &[Method::list(list_ids::<Group>)],
+        &[SysMethod::list(list_ids::<Group>)],
     ),
     Route::new(
         "group/id/{id}",
         "A group, by ID.",
         &writable(ID, public("name", FieldKind::Text, "A new name.")),
         &[
-            Method::read(read_by_id::<Group>),
-            Method::write(write_by_id::<Group>),
-            Method::delete(delete_by_id::<Group>),
+            SysMethod::read(read_by_id::<Group>),
+            SysMethod::write(write_by_id::<Group>),
+            SysMethod::delete(delete_by_id::<Group>),
         ],
     )
     .merges(),
@@ -84,16 +84,16 @@ pub(crate) static ROUTES: &[Route] = &[
         "group/name",
         "Lists groups by name.",
         &[AFTER_NAME, LIMIT],
-        &[Method::list(list_names::<Group>)],
+        &[SysMethod::list(list_names::<Group>)],
     ),
     Route::new(
         "group/name/{name*}",
         "A group, by name.",
         &writable(NAME, SAME_ID),
         &[
-            Method::read(read_by_name::<Group>),
-            Method::write(write_by_name::<Group>),
-            Method::delete(delete_by_name::<Group>),
+            SysMethod::read(read_by_name::<Group>),
+            SysMethod::write(write_by_name::<Group>),
+            SysMethod::delete(delete_by_name::<Group>),
         ],
     )
     .merges(),
@@ -101,14 +101,14 @@ pub(crate) static ROUTES: &[Route] = &[
         "lookup/group",
         "Finds a group.",
         crate::input::CRITERIA,
-        &[Method::query(look_up::<Group>)],
+        &[SysMethod::query(look_up::<Group>)],
     ),
 ];
 
 impl Managed for Group {
     const UNKNOWN_ID: &'static str = "is not the id of a group (invalid group ID)";
 
-    fn show(&self, ctx: &mut Context<'_>) -> Result<Object, Refusal> {
+    fn show(&self, ctx: &mut SysContext<'_>) -> Result<Object, Refusal> {
         let alias = show_aliases(self, ctx)?.pop().unwrap_or_default();
         let mut store = Store::of(ctx);
         let entities = members::all(&mut store, self)?;
@@ -130,7 +130,7 @@ impl Managed for Group {
         Ok(data)
     }
 
-    fn summary(&self, ctx: &mut Context<'_>) -> Result<Object, Refusal> {
+    fn summary(&self, ctx: &mut SysContext<'_>) -> Result<Object, Refusal> {
         let mut data = Object::new();
         let mut put = |name: &str, value: Json| data.insert(name.to_owned(), value);
         put("name", self.subject.name.as_str().into());

@@ -18,7 +18,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_contract::{
-    Call, Context, Import, InertFields, Object, Operation, Refusal, Route, decode, described,
+    Call, InertFields, Object, Operation, Refusal, Route, SysContext, SysImport, decode, described,
     mounts,
 };
 use holdfast_types::CanonPath;
@@ -31,14 +31,14 @@ use std::sync::Arc;
 /// Maximum size of an imported identity ID in bytes.
 const ID_BYTES_MAX: usize = 128;
 
-pub(crate) static IMPORTS: &[Import] = &[
-    Import {
+pub(crate) static IMPORTS: &[SysImport] = &[
+    SysImport {
         name: "entity",
         state: entity_state,
         put: put_entity,
         remove: remove_entity,
     },
-    Import {
+    SysImport {
         name: "group",
         state: group_state,
         put: put_group,
@@ -50,13 +50,13 @@ pub(crate) static IMPORTS: &[Import] = &[
     alias_import::<Group>("group-alias"),
     block_import::<Entity>("blocked entity-alias"),
     block_import::<Group>("blocked group-alias"),
-    Import {
+    SysImport {
         name: "member",
         state: member_state,
         put: put_member,
         remove: remove_member,
     },
-    Import {
+    SysImport {
         name: "member-group",
         state: member_group_state,
         put: put_member_group,
@@ -64,8 +64,8 @@ pub(crate) static IMPORTS: &[Import] = &[
     },
 ];
 
-const fn name_import<T: Record>(name: &'static str) -> Import {
-    Import {
+const fn name_import<T: Record>(name: &'static str) -> SysImport {
+    SysImport {
         name,
         state: name_state::<T>,
         put: put_name::<T>,
@@ -73,8 +73,8 @@ const fn name_import<T: Record>(name: &'static str) -> Import {
     }
 }
 
-const fn alias_import<T: Importable>(name: &'static str) -> Import {
-    Import {
+const fn alias_import<T: Importable>(name: &'static str) -> SysImport {
+    SysImport {
         name,
         state: alias_state::<T>,
         put: put_alias::<T>,
@@ -182,7 +182,7 @@ impl Description {
     }
 }
 
-fn entity_state(ctx: &mut Context<'_>, id: &str) -> Result<Option<Json>, Refusal> {
+fn entity_state(ctx: &mut SysContext<'_>, id: &str) -> Result<Option<Json>, Refusal> {
     let found = Store::of(ctx).get::<Entity>(id)?;
     Ok(found.map(|it| {
         json!([
@@ -195,7 +195,7 @@ fn entity_state(ctx: &mut Context<'_>, id: &str) -> Result<Option<Json>, Refusal
     }))
 }
 
-fn put_entity(ctx: &mut Context<'_>, id: &str, data: &Json) -> Result<(), Refusal> {
+fn put_entity(ctx: &mut SysContext<'_>, id: &str, data: &Json) -> Result<(), Refusal> {
     let given: Description = described(data)?;
     let call = as_write(entities::ROUTES, "entity/id/{id}", id, given.fields.clone())?;
     for id in &given.merged {
@@ -211,7 +211,7 @@ fn put_entity(ctx: &mut Context<'_>, id: &str, data: &Json) -> Result<(), Refusa
     store.replace(known.as_deref(), &entity)
 }
 
-fn remove_entity(ctx: &mut Context<'_>, id: &str) -> Result<(), Refusal> {
+fn remove_entity(ctx: &mut SysContext<'_>, id: &str) -> Result<(), Refusal> {
     let mut store = Store::of(ctx);
     if let Some(entity) = store.get::<Entity>(id)? {
         store.delete(&*entity)?;
@@ -219,12 +219,12 @@ fn remove_entity(ctx: &mut Context<'_>, id: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn group_state(ctx: &mut Context<'_>, id: &str) -> Result<Option<Json>, Refusal> {
+fn group_state(ctx: &mut SysContext<'_>, id: &str) -> Result<Option<Json>, Refusal> {
     let found = Store::of(ctx).get::<Group>(id)?;
     Ok(found.map(|it| json!([it.subject.metadata, it.subject.policies, it.external])))
 }
 
-fn put_group(ctx: &mut Context<'_>, id: &str, data: &Json) -> Result<(), Refusal> {
+fn put_group(ctx: &mut SysContext<'_>, id: &str, data: &Json) -> Result<(), Refusal> {
     let given: Description = described(data)?;
     let call = as_write(groups::ROUTES, "group/id/{id}", id, given.fields.clone())?;
     let mut store = Store::of(ctx);
@@ -236,7 +236,7 @@ fn put_group(ctx: &mut Context<'_>, id: &str, data: &Json) -> Result<(), Refusal
 }
 
 /// Imported members have been removed before. Records of members that remain go when their entities log in.
-fn remove_group(ctx: &mut Context<'_>, id: &str) -> Result<(), Refusal> {
+fn remove_group(ctx: &mut SysContext<'_>, id: &str) -> Result<(), Refusal> {
     let mut store = Store::of(ctx);
     if let Some(group) = store.get::<Group>(id)? {
         group.delete_members(&mut store)?;
@@ -246,7 +246,7 @@ fn remove_group(ctx: &mut Context<'_>, id: &str) -> Result<(), Refusal> {
 }
 
 /// Whoever has the name, so that taking it from another record needs the operator's consent.
-fn name_state<T: Record>(ctx: &mut Context<'_>, key: &str) -> Result<Option<Json>, Refusal> {
+fn name_state<T: Record>(ctx: &mut SysContext<'_>, key: &str) -> Result<Option<Json>, Refusal> {
     let holder = Store::of(ctx).by_name::<T>(split(key)?.1)?;
     Ok(holder.map(|holder| json!([holder.subject().id, holder.subject().name])))
 }
@@ -259,7 +259,7 @@ fn rename<T: Record>(store: &mut Store<'_>, known: &T, name: Option<&str>) -> Re
     store.replace(Some(known), &record)
 }
 
-fn put_name<T: Record>(ctx: &mut Context<'_>, key: &str, _: &Json) -> Result<(), Refusal> {
+fn put_name<T: Record>(ctx: &mut SysContext<'_>, key: &str, _: &Json) -> Result<(), Refusal> {
     let (id, name) = split(key)?;
     check_name(name)?;
     let mut store = Store::of(ctx);
@@ -271,7 +271,7 @@ fn put_name<T: Record>(ctx: &mut Context<'_>, key: &str, _: &Json) -> Result<(),
     rename(&mut store, &*known, Some(name))
 }
 
-fn remove_name<T: Record>(ctx: &mut Context<'_>, key: &str) -> Result<(), Refusal> {
+fn remove_name<T: Record>(ctx: &mut SysContext<'_>, key: &str) -> Result<(), Refusal> {
     let (id, name) = split(key)?;
     let mut store = Store::of(ctx);
     match store.by_name::<T>(name)? {
@@ -343,13 +343,13 @@ fn find_alias<T: Record>(
     }))
 }
 
-fn alias_state<T: Record>(ctx: &mut Context<'_>, key: &str) -> Result<Option<Json>, Refusal> {
+fn alias_state<T: Record>(ctx: &mut SysContext<'_>, key: &str) -> Result<Option<Json>, Refusal> {
     let found = find_alias::<T>(&mut Store::of(ctx), key)?;
     Ok(found.map(|(owner, at)| json!([owner.subject().aliases[at].custom_metadata])))
 }
 
 fn described_alias(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     id: &str,
     data: &Json,
 ) -> Result<(StoredAlias, InertFields), Refusal> {
@@ -387,7 +387,11 @@ fn described_alias(
     Ok((alias, inert))
 }
 
-fn put_alias<T: Importable>(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
+fn put_alias<T: Importable>(
+    ctx: &mut SysContext<'_>,
+    key: &str,
+    data: &Json,
+) -> Result<(), Refusal> {
     let (id, rest) = split(key)?;
     let (alias, inert) = described_alias(ctx, split(rest)?.0, data)?;
     if alias_key(&alias) != rest {
@@ -429,7 +433,7 @@ fn put_alias<T: Importable>(ctx: &mut Context<'_>, key: &str, data: &Json) -> Re
     store.replace(Some(&*known), &owner)
 }
 
-fn remove_alias<T: Aliased>(ctx: &mut Context<'_>, key: &str) -> Result<(), Refusal> {
+fn remove_alias<T: Aliased>(ctx: &mut SysContext<'_>, key: &str) -> Result<(), Refusal> {
     let mut store = Store::of(ctx);
     let Some((known, at)) = find_alias::<T>(&mut store, key)? else {
         return Ok(());
@@ -449,7 +453,7 @@ fn membership(group: &Group) -> Membership {
 }
 
 /// Logins add and remove the members of external groups, so those have no state.
-fn member_state(ctx: &mut Context<'_>, key: &str) -> Result<Option<Json>, Refusal> {
+fn member_state(ctx: &mut SysContext<'_>, key: &str) -> Result<Option<Json>, Refusal> {
     let (group, entity) = split(key)?;
     let mut store = Store::of(ctx);
     let Some(group) = store.get::<Group>(group)?.filter(|group| !group.external) else {
@@ -473,7 +477,7 @@ fn set_member(
 }
 
 /// The description only makes the migration send the members again after a change of the group's alias, which ends all memberships.
-fn put_member(ctx: &mut Context<'_>, key: &str, _: &Json) -> Result<(), Refusal> {
+fn put_member(ctx: &mut SysContext<'_>, key: &str, _: &Json) -> Result<(), Refusal> {
     let (group, entity) = split(key)?;
     let mut store = Store::of(ctx);
     let group = existing::<Group>(&mut store, group)?;
@@ -481,7 +485,7 @@ fn put_member(ctx: &mut Context<'_>, key: &str, _: &Json) -> Result<(), Refusal>
     set_member(&mut store, &group, &entity, true)
 }
 
-fn remove_member(ctx: &mut Context<'_>, key: &str) -> Result<(), Refusal> {
+fn remove_member(ctx: &mut SysContext<'_>, key: &str) -> Result<(), Refusal> {
     let (group, entity) = split(key)?;
     let mut store = Store::of(ctx);
     match (store.get::<Group>(group)?, store.get::<Entity>(entity)?) {
@@ -490,7 +494,7 @@ fn remove_member(ctx: &mut Context<'_>, key: &str) -> Result<(), Refusal> {
     }
 }
 
-fn member_group_state(ctx: &mut Context<'_>, key: &str) -> Result<Option<Json>, Refusal> {
+fn member_group_state(ctx: &mut SysContext<'_>, key: &str) -> Result<Option<Json>, Refusal> {
     let (parent, child) = split(key)?;
     let parent = Store::of(ctx).get::<Group>(parent)?;
     let is_member = parent.is_some_and(|parent| parent.member_groups.iter().any(|id| id == child));
@@ -523,7 +527,7 @@ fn set_member_group(
     Ok(())
 }
 
-fn put_member_group(ctx: &mut Context<'_>, key: &str, _: &Json) -> Result<(), Refusal> {
+fn put_member_group(ctx: &mut SysContext<'_>, key: &str, _: &Json) -> Result<(), Refusal> {
     let (parent, child) = split(key)?;
     let mut store = Store::of(ctx);
     let parent = existing::<Group>(&mut store, parent)?;
@@ -531,7 +535,7 @@ fn put_member_group(ctx: &mut Context<'_>, key: &str, _: &Json) -> Result<(), Re
     set_member_group(&mut store, &parent, child, true)
 }
 
-fn remove_member_group(ctx: &mut Context<'_>, key: &str) -> Result<(), Refusal> {
+fn remove_member_group(ctx: &mut SysContext<'_>, key: &str) -> Result<(), Refusal> {
     let (parent, child) = split(key)?;
     let mut store = Store::of(ctx);
     match store.get::<Group>(parent)? {

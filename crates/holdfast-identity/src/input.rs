@@ -4,7 +4,7 @@ use crate::store::{Record, Store, Subject, new_id};
 use holdfast_access::PolicyName;
 use holdfast_barrier::{FormatGate, ScanGuard, Txn};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, InertFields, MountEntry, Object, Refusal, Reply, mounts,
+    Call, Field, FieldKind, InertFields, MountEntry, Object, Refusal, Reply, SysContext, mounts,
     normal_name,
 };
 use holdfast_types::NamespaceId;
@@ -215,7 +215,7 @@ pub(crate) fn update_subject(txn: &Txn, subject: &mut Subject, call: &Call) -> R
 
 /// The auth mount with this accessor.
 pub(crate) fn auth_mount(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     accessor: &str,
 ) -> Result<Option<Arc<MountEntry>>, Refusal> {
     let mut mounts = mounts::all_within(ctx.txn, ctx.namespace, "auth/")?.into_iter();

@@ -5,7 +5,7 @@ use crate::members::{GROUPS_MAX, has_drafts};
 use crate::spellings::is_other_form;
 use crate::store::{Entity, Group, Membership, Store, StoredAlias};
 use holdfast_barrier::{ScanGuard, Txn, TxnError};
-use holdfast_contract::{AliasMetadata, Context, Identity, Login, MountEntry, Refusal};
+use holdfast_contract::{AliasMetadata, Identity, Login, MountEntry, Refusal, SysContext};
 use holdfast_types::NamespaceId;
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ const REMOVED_AT_ONCE: usize = 100;
 ///
 /// # Errors
 /// [`Refusal::Denied`] when the entity is disabled.
-pub fn login(ctx: &mut Context<'_>, login: &Login) -> Result<Option<Arc<Identity>>, Refusal> {
+pub fn login(ctx: &mut SysContext<'_>, login: &Login) -> Result<Option<Arc<Identity>>, Refusal> {
     if login.alias.is_empty() {
         return Ok(None);
     }
@@ -72,7 +72,11 @@ pub fn login(ctx: &mut Context<'_>, login: &Login) -> Result<Option<Arc<Identity
 ///
 /// # Errors
 /// When the state cannot be read, or the user is in too many groups.
-pub fn update_groups(ctx: &mut Context<'_>, alias: &str, groups: &[String]) -> Result<(), Refusal> {
+pub fn update_groups(
+    ctx: &mut SysContext<'_>,
+    alias: &str,
+    groups: &[String],
+) -> Result<(), Refusal> {
     let mount = ctx.mount;
     let mut store = Store::of(ctx);
     let Some(known) = store.by_alias::<Entity>(&mount.accessor, &mount.kind, alias)? else {

@@ -3,7 +3,7 @@
 use crate::aliases;
 use crate::input::{self, check_same_id, keys_with_info, page, text};
 use crate::store::{Record, Store};
-use holdfast_contract::{Call, Context, Object, Refusal, Reply};
+use holdfast_contract::{Call, Object, Refusal, Reply, SysContext};
 use std::sync::Arc;
 
 /// An entity or group with its own response, update and deletion.
@@ -11,10 +11,10 @@ pub(crate) trait Managed: Record {
     /// The error for a field with an unknown ID.
     const UNKNOWN_ID: &'static str;
 
-    fn show(&self, ctx: &mut Context<'_>) -> Result<Object, Refusal>;
+    fn show(&self, ctx: &mut SysContext<'_>) -> Result<Object, Refusal>;
 
     /// The details in a list of IDs.
-    fn summary(&self, ctx: &mut Context<'_>) -> Result<Object, Refusal>;
+    fn summary(&self, ctx: &mut SysContext<'_>) -> Result<Object, Refusal>;
 
     /// Changes `known`, or creates a record with this name or a random one.
     fn save(
@@ -28,20 +28,23 @@ pub(crate) trait Managed: Record {
     fn remove(&self, store: &mut Store<'_>) -> Result<bool, Refusal>;
 }
 
-pub(crate) fn read_by_id<T: Managed>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(crate) fn read_by_id<T: Managed>(
+    ctx: &mut SysContext<'_>,
+    call: &Call,
+) -> Result<Reply, Refusal> {
     let found = Store::of(ctx).get::<T>(call.param("id"))?;
     Ok(Reply::data(found.ok_or(Refusal::NotFound)?.show(ctx)?))
 }
 
 pub(crate) fn read_by_name<T: Managed>(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     call: &Call,
 ) -> Result<Reply, Refusal> {
     let found = Store::of(ctx).by_name::<T>(call.param("name"))?;
     Ok(Reply::data(found.ok_or(Refusal::NotFound)?.show(ctx)?))
 }
 
-pub(crate) fn write<T: Managed>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(crate) fn write<T: Managed>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut store = Store::of(ctx);
     if let Some(id) = text(call, "id") {
         let known = store.get(id)?;
@@ -57,7 +60,7 @@ pub(crate) fn write<T: Managed>(ctx: &mut Context<'_>, call: &Call) -> Result<Re
 }
 
 pub(crate) fn write_by_id<T: Managed>(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     call: &Call,
 ) -> Result<Reply, Refusal> {
     let mut store = Store::of(ctx);
@@ -67,7 +70,7 @@ pub(crate) fn write_by_id<T: Managed>(
 }
 
 pub(crate) fn write_by_name<T: Managed>(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     call: &Call,
 ) -> Result<Reply, Refusal> {
     let mut store = Store::of(ctx);
@@ -77,7 +80,7 @@ pub(crate) fn write_by_name<T: Managed>(
 }
 
 pub(crate) fn delete_by_id<T: Managed>(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     call: &Call,
 ) -> Result<Reply, Refusal> {
     let mut store = Store::of(ctx);
@@ -86,7 +89,7 @@ pub(crate) fn delete_by_id<T: Managed>(
 }
 
 pub(crate) fn delete_by_name<T: Managed>(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     call: &Call,
 ) -> Result<Reply, Refusal> {
     let mut store = Store::of(ctx);
@@ -102,7 +105,10 @@ fn delete<T: Managed>(store: &mut Store<'_>, found: Option<Arc<T>>) -> Result<Re
     })
 }
 
-pub(crate) fn list_ids<T: Managed>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(crate) fn list_ids<T: Managed>(
+    ctx: &mut SysContext<'_>,
+    call: &Call,
+) -> Result<Reply, Refusal> {
     let mut store = Store::of(ctx);
     let names = store.names::<T>("");
     let keys = page(&mut store, call, &names)?;
@@ -115,7 +121,10 @@ pub(crate) fn list_ids<T: Managed>(ctx: &mut Context<'_>, call: &Call) -> Result
 }
 
 /// Lists names as they were written, in the order of their normal forms.
-pub(crate) fn list_names<T: Managed>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(crate) fn list_names<T: Managed>(
+    ctx: &mut SysContext<'_>,
+    call: &Call,
+) -> Result<Reply, Refusal> {
     let mut store = Store::of(ctx);
     let names = store.names::<T>("-name");
     let mut written = Vec::new();
@@ -126,7 +135,7 @@ pub(crate) fn list_names<T: Managed>(ctx: &mut Context<'_>, call: &Call) -> Resu
 }
 
 /// Finds a record by one of several criteria. Responds with 204 if there is none.
-pub(crate) fn look_up<T: Managed>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(crate) fn look_up<T: Managed>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let alias_name = text(call, "alias_name");
     let accessor = text(call, "alias_mount_accessor");
     let criteria = ["id", "name", "alias_id"];
@@ -161,7 +170,7 @@ pub(crate) fn look_up<T: Managed>(ctx: &mut Context<'_>, call: &Call) -> Result<
 /// The aliases of a record for a response.
 pub(crate) fn show_aliases<T: Record>(
     record: &T,
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
 ) -> Result<Vec<Object>, Refusal> {
     let subject = record.subject();
     let aliases = subject.aliases.iter();

@@ -8,7 +8,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_barrier::{Name, TxnError};
-use holdfast_contract::{Import, MountEntry, Refusal, mounts};
+use holdfast_contract::{MountEntry, Refusal, SysImport, mounts};
 use holdfast_types::CanonPath;
 use zeroize::Zeroizing;
 
@@ -20,8 +20,8 @@ fn lower(name: &str) -> String {
 }
 
 /// The import of the empty record. Its key is `<accessor>/<digest>`.
-pub(crate) const fn block_import<T: Record>(name: &'static str) -> Import {
-    Import {
+pub(crate) const fn block_import<T: Record>(name: &'static str) -> SysImport {
+    SysImport {
         name,
         state: |_, _| Ok(None),
         put: |ctx, key, _| {

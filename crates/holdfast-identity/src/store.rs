@@ -16,7 +16,7 @@
 
 use crate::mfa;
 use holdfast_barrier::{Appended, FormatGate, Name, ScanGuard, Stored, Txn, TxnError};
-use holdfast_contract::{Context, InertFields, MountEntry, Refusal, mounts, normal_name};
+use holdfast_contract::{InertFields, MountEntry, Refusal, SysContext, mounts, normal_name};
 use holdfast_types::{CanonPath, Class, MountId, NamespaceId, hyphenated};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -249,7 +249,7 @@ impl<'a> Store<'a> {
         Self { txn, namespace }
     }
 
-    pub(crate) const fn of(ctx: &'a mut Context<'_>) -> Self {
+    pub(crate) const fn of(ctx: &'a mut SysContext<'_>) -> Self {
         Self::new(ctx.txn, ctx.namespace)
     }
 

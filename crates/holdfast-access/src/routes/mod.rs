@@ -17,15 +17,15 @@ pub use tokens::{OWN_TOKEN, TOKENS};
 use crate::acl::Acl;
 use crate::token::{Valid, find, load, validate};
 use crate::tokens::key_of_accessor;
-use holdfast_contract::{Call, Caller, Context, Refusal, namespaces};
+use holdfast_contract::{Call, Caller, Refusal, SysContext, namespaces};
 
 /// The caller, on routes that need a token.
-fn caller<'a>(ctx: &Context<'a>) -> Result<&'a Caller, Refusal> {
+fn caller<'a>(ctx: &SysContext<'a>) -> Result<&'a Caller, Refusal> {
     ctx.caller.ok_or(Refusal::Denied)
 }
 
 /// The caller's token. It is not validated again, because this request may be its last allowed use.
-fn own_token(ctx: &mut Context<'_>) -> Result<Valid, Refusal> {
+fn own_token(ctx: &mut SysContext<'_>) -> Result<Valid, Refusal> {
     let caller = caller(ctx)?;
     if caller.token_key.is_empty() {
         return find(ctx.txn, &caller.token)?.ok_or(Refusal::Denied);
@@ -36,7 +36,7 @@ fn own_token(ctx: &mut Context<'_>) -> Result<Valid, Refusal> {
 }
 
 /// The given token, if it is valid and belongs to this namespace or one below it.
-pub(crate) fn find_token(ctx: &mut Context<'_>, token: &str) -> Result<Option<Valid>, Refusal> {
+pub(crate) fn find_token(ctx: &mut SysContext<'_>, token: &str) -> Result<Option<Valid>, Refusal> {
     let Some(valid) = find(ctx.txn, token)? else {
         return Ok(None);
     };
@@ -56,7 +56,7 @@ fn given_token(call: &Call) -> Result<&str, Refusal> {
 }
 
 /// The keyed hash of the valid token whose accessor is in the field `accessor`.
-fn key_by_accessor(ctx: &mut Context<'_>, call: &Call) -> Result<Option<String>, Refusal> {
+fn key_by_accessor(ctx: &mut SysContext<'_>, call: &Call) -> Result<Option<String>, Refusal> {
     match call.fields.text("accessor").unwrap_or_default() {
         "" => Err(Refusal::Invalid(
             "invalid accessor: missing accessor".to_owned(),
@@ -66,14 +66,14 @@ fn key_by_accessor(ctx: &mut Context<'_>, call: &Call) -> Result<Option<String>,
 }
 
 /// The token whose accessor is in the field `accessor`.
-fn find_by_accessor(ctx: &mut Context<'_>, call: &Call) -> Result<Valid, Refusal> {
+fn find_by_accessor(ctx: &mut SysContext<'_>, call: &Call) -> Result<Valid, Refusal> {
     let unknown = || Refusal::Invalid("invalid accessor".to_owned());
     let key = key_by_accessor(ctx, call)?.ok_or_else(unknown)?;
     validate(ctx.txn, key)?.ok_or_else(unknown)
 }
 
 /// The rights of the calling token. Its policies belong to its own namespace, which may be above this one.
-fn caller_acl(ctx: &mut Context<'_>) -> Result<Acl, Refusal> {
+fn caller_acl(ctx: &mut SysContext<'_>) -> Result<Acl, Refusal> {
     let caller = caller(ctx)?;
     crate::acl::acl_of_caller(ctx.txn, caller, ctx.namespace_path)
 }

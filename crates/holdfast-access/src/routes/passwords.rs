@@ -3,7 +3,7 @@
 use super::policies::text;
 use crate::policy::password::{self, StoredPasswordPolicy};
 use holdfast_barrier::FormatGate;
-use holdfast_contract::{Call, Context, Refusal, Reply};
+use holdfast_contract::{Call, Refusal, Reply, SysContext};
 use serde_json::json;
 
 const SOURCE: &str = "entropy_source";
@@ -16,11 +16,11 @@ fn name(call: &Call) -> Result<&str, Refusal> {
     }
 }
 
-pub(super) fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+pub(super) fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     Reply::keys(password::list(ctx.txn, ctx.namespace)?)
 }
 
-pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let stored = password::load(ctx.txn, ctx.namespace, name(call)?)?.ok_or(Refusal::NotFound)?;
     let reply = Reply::json(json!({ "policy": stored.text }));
     Ok(match stored.names_platform {
@@ -29,7 +29,7 @@ pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
     })
 }
 
-pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let text = text(&call.fields)?.ok_or_else(|| Refusal::field("policy", "is required"))?;
     let source = call.fields.text(SOURCE).unwrap_or_default();
     let mut reply = Reply::none();
@@ -61,12 +61,12 @@ fn unsupported(source: &str) -> Refusal {
     Refusal::field(SOURCE, &text)
 }
 
-pub(super) fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn delete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     password::delete(ctx.txn, ctx.namespace, name(call)?)?;
     Ok(Reply::none())
 }
 
-pub(super) fn generate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn generate(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let password = password::generate(ctx.txn, ctx.namespace, name(call)?)?;
     Ok(Reply::json(json!({ "password": password.as_str() })))
 }

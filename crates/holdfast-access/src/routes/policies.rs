@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_barrier::{FormatGate, Name, Txn, TxnError};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Fields, Method, Object, Refusal, Reply, Route, mounts,
+    Call, Field, FieldKind, Fields, Object, Refusal, Reply, Route, SysContext, SysMethod, mounts,
 };
 use holdfast_types::Class;
 use holdfast_types::limits::POLICY_TEXT_BYTES_MAX;
@@ -23,61 +23,64 @@ pub static POLICY_ROUTES: &[Route] = &[
         "policies/acl",
         "Lists the ACL policies.",
         LIST,
-        &[Method::read(list), Method::list(list)],
+        &[SysMethod::read(list), SysMethod::list(list)],
     ),
     Route::new(
         "policies/acl/{name*}",
         "Reads, writes and deletes an ACL policy.",
         POLICY,
         &[
-            Method::read(read),
-            Method::write(write),
-            Method::patch(patch),
-            Method::delete(delete),
+            SysMethod::read(read),
+            SysMethod::write(write),
+            SysMethod::patch(patch),
+            SysMethod::delete(delete),
         ],
     ),
     Route::new(
         "policies/detailed/acl",
         "Lists the ACL policies with their versions and contents.",
         LIST,
-        &[Method::read(list_detailed), Method::list(list_detailed)],
+        &[
+            SysMethod::read(list_detailed),
+            SysMethod::list(list_detailed),
+        ],
     ),
     Route::new(
         "policies/password",
         "Lists the password policies.",
         &[],
-        &[Method::list(passwords::list)],
+        &[SysMethod::list(passwords::list)],
     ),
     Route::new(
         "policies/password/{name*}/generate",
         "Generates a password from a password policy.",
         &[PASSWORD_NAME],
-        &[Method::read(passwords::generate)],
+        &[SysMethod::read(passwords::generate)],
     ),
     Route::new(
         "policies/password/{name*}",
         "Reads, writes and deletes a password policy.",
         PASSWORD_POLICY,
         &[
-            Method::read(passwords::read),
-            Method::write(passwords::write),
-            Method::delete(passwords::delete),
+            SysMethod::read(passwords::read),
+            SysMethod::write(passwords::write),
+            SysMethod::delete(passwords::delete),
         ],
     ),
     Route::new(
         "policy",
         "Lists the ACL policies. For older clients; use \"policies/acl\" instead.",
         LIST,
-        &[Method::read(list_old), Method::list(list_old)],
+        &[SysMethod::read(list_old), SysMethod::list(list_old)],
     ),
     Route::new(
         "policy/{name*}",
         "Reads, writes and deletes an ACL policy. For older clients; use \"policies/acl/{name}\" instead.",
         OLD_POLICY,
         &[
-            Method::read(read_old),
-            Method::write(write),
-            Method::delete(delete),
+            SysMethod::read(read_old),
+            SysMethod::write(write),
+            SysMethod::delete(delete),
         ],
     ),
 ];
@@ -156,7 +159,7 @@ fn name(call: &Call) -> Result<PolicyName, Refusal> {
     PolicyName::parse(call.param("name")).map_err(|why| Refusal::field("name", &why.to_string()))
 }
 
-fn page(ctx: &mut Context<'_>, fields: &Fields) -> Result<Vec<String>, Refusal> {
+fn page(ctx: &mut SysContext<'_>, fields: &Fields) -> Result<Vec<String>, Refusal> {
     let mut names = policy::list(ctx.txn, ctx.namespace)?;
     if !fields.has("after") && !fields.has("limit") {
         // Vault's order. Pages need the sorted one.
@@ -175,17 +178,17 @@ fn page(ctx: &mut Context<'_>, fields: &Fields) -> Result<Vec<String>, Refusal> 
     Ok(names)
 }
 
-fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let names = page(ctx, &call.fields)?;
     Ok(Reply::json(json!({ "keys": names, "policies": names })))
 }
 
-fn list_old(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn list_old(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let names = page(ctx, &call.fields)?;
     Ok(Reply::doubled(json!({ "keys": names, "policies": names })))
 }
 
-fn list_detailed(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn list_detailed(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let names = page(ctx, &call.fields)?;
     let mut details = Object::new();
     for name in &names {
@@ -197,7 +200,7 @@ fn list_detailed(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(Reply::json(json!({ "keys": names, "key_info": details })))
 }
 
-fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = name(call)?;
     let stored = policy::load(ctx.txn, ctx.namespace, &name)?;
     if stored.is_none() && fixed_text(&name).is_none() {
@@ -233,7 +236,7 @@ fn shown(name: &PolicyName, stored: Option<&StoredPolicy>) -> Json {
     data
 }
 
-fn read_old(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn read_old(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = name(call)?;
     if let Some(text) = fixed_text(&name) {
         return Ok(Reply::doubled(
@@ -246,11 +249,11 @@ fn read_old(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     ))
 }
 
-fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     change(ctx, call, PolicyVersion::default())
 }
 
-fn patch(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn patch(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let stored = policy::load(ctx.txn, ctx.namespace, &name(call)?)?;
     let stored = stored.ok_or(Refusal::NotFound)?;
     let old = PolicyVersion {
@@ -262,7 +265,7 @@ fn patch(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 /// Stores a version of a policy. `new` has the values of fields that the request does not contain.
-fn change(ctx: &mut Context<'_>, call: &Call, mut new: PolicyVersion) -> Result<Reply, Refusal> {
+fn change(ctx: &mut SysContext<'_>, call: &Call, mut new: PolicyVersion) -> Result<Reply, Refusal> {
     let name = name(call)?;
     if name.is_root() || name.is_internal() {
         return Err(Refusal::Invalid(format!("cannot update \"{name}\" policy")));
@@ -331,7 +334,10 @@ fn check_format(txn: &Txn, name: &PolicyName, text: &str, parsed: &Policy) -> Re
 ///
 /// # Errors
 /// When storage fails.
-pub fn versioned_mounts(ctx: &mut Context<'_>, policy: &Policy) -> Result<Vec<String>, TxnError> {
+pub fn versioned_mounts(
+    ctx: &mut SysContext<'_>,
+    policy: &Policy,
+) -> Result<Vec<String>, TxnError> {
     let mut paths = BTreeSet::new();
     for rule in policy.outline().rules() {
         let mount = mounts::enclosing(ctx.txn, ctx.namespace, rule.pattern.body())?;
@@ -342,7 +348,7 @@ pub fn versioned_mounts(ctx: &mut Context<'_>, policy: &Policy) -> Result<Vec<St
 }
 
 /// The groups that must approve by a policy, but do not exist.
-fn missing_groups(ctx: &mut Context<'_>, policy: &Policy) -> Result<Vec<String>, Refusal> {
+fn missing_groups(ctx: &mut SysContext<'_>, policy: &Policy) -> Result<Vec<String>, Refusal> {
     let all = policy.outline();
     let rules = all.rules().iter();
     let constraints = rules.filter_map(|rule| rule.constraints.as_deref());
@@ -362,7 +368,7 @@ fn missing_groups(ctx: &mut Context<'_>, policy: &Policy) -> Result<Vec<String>,
     Ok(missing)
 }
 
-fn end_ms(ctx: &Context<'_>, fields: &Fields) -> Result<Option<u64>, Refusal> {
+fn end_ms(ctx: &SysContext<'_>, fields: &Fields) -> Result<Option<u64>, Refusal> {
     let now_ms = ctx.stamp_ms();
     let ttl = fields.duration("ttl").filter(|ttl| !ttl.is_zero());
     let expiration = fields.text("expiration").filter(|text| !text.is_empty());
@@ -386,7 +392,7 @@ fn end_ms(ctx: &Context<'_>, fields: &Fields) -> Result<Option<u64>, Refusal> {
 
 /// Checks the version that the client expects to replace.
 fn check_version(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     name: &PolicyName,
     expected: Option<i64>,
     required: bool,
@@ -419,7 +425,7 @@ pub(super) fn text(fields: &Fields) -> Result<Option<String>, Refusal> {
     Ok(Some(decoded.unwrap_or_else(|| given.to_owned())))
 }
 
-fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn delete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = name(call)?;
     if name.is_built_in() || name.is_internal() {
         return Err(Refusal::Invalid(format!("cannot delete \"{name}\" policy")));

@@ -9,7 +9,7 @@ use crate::token::{
 };
 use holdfast_barrier::Txn;
 use holdfast_contract::{
-    Call, Context, Fields, FollowUp, Refusal, Reply, TokenSettings, TokenType,
+    Call, Fields, FollowUp, Refusal, Reply, SysContext, TokenSettings, TokenType,
 };
 use holdfast_types::limits::{TOKEN_META_BYTES_MAX, TOKEN_META_MAX};
 use std::time::Duration;
@@ -20,12 +20,12 @@ const DISPLAY_NAME_BYTES_MAX: usize = 256;
 /// Maximum length of a new token's `entity_alias` in bytes.
 const ALIAS_BYTES_MAX: usize = 512;
 
-pub(super) fn child(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn child(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let orphan = call.fields.boolean("no_parent").unwrap_or(false);
     without_role(ctx, &call.fields, "auth/token/create", orphan)
 }
 
-pub(super) fn orphan(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn orphan(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     without_role(ctx, &call.fields, "auth/token/create-orphan", true)
 }
 
@@ -45,7 +45,7 @@ struct Preset {
 }
 
 fn without_role(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     fields: &Fields,
     path: &str,
     orphan: bool,
@@ -81,7 +81,7 @@ fn without_role(
 
 /// Creates a token with a role. The role's settings apply; the request can only be stricter.
 pub(super) fn with_role(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     fields: &Fields,
     name: &str,
     role: &Role,
@@ -159,7 +159,7 @@ fn within_role(
 }
 
 /// The calling token, if it may create tokens.
-fn creator(ctx: &mut Context<'_>) -> Result<Valid, Refusal> {
+fn creator(ctx: &mut SysContext<'_>) -> Result<Valid, Refusal> {
     let parent = own_token(ctx)?;
     if parent.record.is_batch() {
         return Err(invalid("batch tokens cannot create more tokens"));
@@ -171,7 +171,7 @@ fn creator(ctx: &mut Context<'_>) -> Result<Valid, Refusal> {
 }
 
 /// The policies that the caller holds in this namespace. Policies of another namespace only share their names.
-fn held_policies(ctx: &Context<'_>, parent: &Valid) -> Vec<String> {
+fn held_policies(ctx: &SysContext<'_>, parent: &Valid) -> Vec<String> {
     if parent.record.namespace == ctx.namespace {
         return parent.record.policies.clone();
     }
@@ -180,7 +180,7 @@ fn held_policies(ctx: &Context<'_>, parent: &Valid) -> Vec<String> {
 }
 
 fn make(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     fields: &Fields,
     parent: &Valid,
     preset: Preset,
@@ -337,7 +337,7 @@ fn check_privileges(
     }
 }
 
-fn given_id(ctx: &Context<'_>, fields: &Fields) -> Result<Option<Zeroizing<String>>, Refusal> {
+fn given_id(ctx: &SysContext<'_>, fields: &Fields) -> Result<Option<Zeroizing<String>>, Refusal> {
     let Some(id) = fields.text("id").filter(|id| !id.is_empty()) else {
         return Ok(None);
     };
@@ -393,7 +393,7 @@ fn display_name(fields: &Fields) -> Result<String, Refusal> {
     Ok(format!("token-{name}").trim_end_matches('-').to_owned())
 }
 
-fn unknown_policies(ctx: &mut Context<'_>, names: &[String]) -> Result<Vec<String>, Refusal> {
+fn unknown_policies(ctx: &mut SysContext<'_>, names: &[String]) -> Result<Vec<String>, Refusal> {
     let mut warnings = Vec::new();
     for text in names {
         let Ok(name) = PolicyName::parse(text) else {

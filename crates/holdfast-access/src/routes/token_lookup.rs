@@ -2,9 +2,9 @@
 
 use super::{caller, find_by_accessor, find_token, given_token, own_token, response};
 use crate::token::Valid;
-use holdfast_contract::{Call, Context, InlineAuth, Refusal, Reply};
+use holdfast_contract::{Call, InlineAuth, Refusal, Reply, SysContext};
 
-pub(super) fn calling_token(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+pub(super) fn calling_token(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let own = own_token(ctx)?;
     let caller = caller(ctx)?;
     // The token of an inline authentication is for one request. Whoever knew it could use it for more.
@@ -19,7 +19,7 @@ pub(super) fn calling_token(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Re
     Ok(Reply::data(data))
 }
 
-pub(super) fn by_token(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn by_token(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let Ok(token) = given_token(call) else {
         return calling_token(ctx, call);
     };
@@ -30,12 +30,12 @@ pub(super) fn by_token(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refu
     Ok(other(ctx, token, &valid))
 }
 
-pub(super) fn by_accessor(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn by_accessor(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let valid = find_by_accessor(ctx, call)?;
     Ok(other(ctx, "", &valid))
 }
 
-fn other(ctx: &Context<'_>, id: &str, valid: &Valid) -> Reply {
+fn other(ctx: &SysContext<'_>, id: &str, valid: &Valid) -> Reply {
     let data = response::lookup(id, &valid.record, ctx.stamp_ms());
     response::with_identity(Reply::data(data), &valid.record)
 }

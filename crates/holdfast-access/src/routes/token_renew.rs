@@ -3,16 +3,16 @@
 use super::token_create::stricter;
 use super::{caller, find_by_accessor, find_token, given_token, own_token, response, token_roles};
 use crate::token::{Bounds, Valid, renew};
-use holdfast_contract::{Call, Context, Issuer, Refusal, Reply, mounts};
+use holdfast_contract::{Call, Issuer, Refusal, Reply, SysContext, mounts};
 use std::sync::Arc;
 
-pub(super) fn calling_token(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn calling_token(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let own = own_token(ctx)?;
     let token = caller(ctx)?.token.as_str();
     run(ctx, call, &own, token)
 }
 
-pub(super) fn by_token(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn by_token(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let token = given_token(call)?;
     if *caller(ctx)?.token == token {
         return calling_token(ctx, call);
@@ -25,7 +25,7 @@ pub(super) fn by_token(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refu
     ))
 }
 
-pub(super) fn by_accessor(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn by_accessor(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let valid = find_by_accessor(ctx, call)?;
     Ok(response::with_identity(
         run(ctx, call, &valid, "")?,
@@ -33,7 +33,12 @@ pub(super) fn by_accessor(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
     ))
 }
 
-fn run(ctx: &mut Context<'_>, call: &Call, valid: &Valid, token: &str) -> Result<Reply, Refusal> {
+fn run(
+    ctx: &mut SysContext<'_>,
+    call: &Call,
+    valid: &Valid,
+    token: &str,
+) -> Result<Reply, Refusal> {
     if valid.record.is_batch() {
         return Err(Refusal::Invalid(
             "batch tokens cannot be renewed".to_owned(),
@@ -76,7 +81,7 @@ fn run(ctx: &mut Context<'_>, call: &Call, valid: &Valid, token: &str) -> Result
 }
 
 /// The limits and the period that the issuing auth method sets now. It may also refuse the renewal.
-fn issuer_bounds(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<(Bounds, u64), Refusal> {
+fn issuer_bounds(ctx: &mut SysContext<'_>, issuer: &Issuer) -> Result<(Bounds, u64), Refusal> {
     let (mount, _) = mounts::by_id(ctx.txn, ctx.namespace, issuer.mount)?.ok_or(Refusal::Denied)?;
     let kind = mount.kind(ctx.kinds);
     let renew = kind.and_then(|kind| kind.renew_login);

@@ -5,9 +5,9 @@
 
 use super::{caller, find_token, given_token, key_by_accessor};
 use crate::token::{revoke, revoke_orphan};
-use holdfast_contract::{Call, Context, Refusal, Reply};
+use holdfast_contract::{Call, Refusal, Reply, SysContext};
 
-pub(super) fn calling_token(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+pub(super) fn calling_token(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let key = caller(ctx)?.token_key.clone();
     check_revocable(&key)?;
     revoke_tree(ctx, &key)
@@ -22,21 +22,21 @@ fn check_revocable(key: &str) -> Result<(), Refusal> {
 }
 
 /// Succeeds also if the token does not exist.
-pub(super) fn by_token(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn by_token(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     match given_key(ctx, call)? {
         Some(key) => revoke_tree(ctx, &key),
         None => Ok(Reply::none()),
     }
 }
 
-pub(super) fn without_children(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn without_children(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let key = given_key(ctx, call)?;
     let key = key.ok_or_else(|| Refusal::Invalid("token to revoke not found".to_owned()))?;
     revoke_orphan(ctx.txn, &key)?;
     Ok(Reply::none())
 }
 
-pub(super) fn by_accessor(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn by_accessor(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     match key_by_accessor(ctx, call)? {
         Some(key) => revoke_tree(ctx, &key),
         None => Ok(Reply::none().warn("No token found with this accessor")),
@@ -44,7 +44,7 @@ pub(super) fn by_accessor(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
 }
 
 /// The key of the given token, if it is valid.
-fn given_key(ctx: &mut Context<'_>, call: &Call) -> Result<Option<String>, Refusal> {
+fn given_key(ctx: &mut SysContext<'_>, call: &Call) -> Result<Option<String>, Refusal> {
     let token = given_token(call)?;
     if *caller(ctx)?.token == token {
         let key = caller(ctx)?.token_key.clone();
@@ -58,7 +58,7 @@ fn given_key(ctx: &mut Context<'_>, call: &Call) -> Result<Option<String>, Refus
     Ok(Some(found.key))
 }
 
-fn revoke_tree(ctx: &mut Context<'_>, key: &str) -> Result<Reply, Refusal> {
+fn revoke_tree(ctx: &mut SysContext<'_>, key: &str) -> Result<Reply, Refusal> {
     revoke(ctx.txn, key)?;
     Ok(Reply::none())
 }

@@ -5,8 +5,8 @@ use crate::policy::PolicyName;
 use crate::token::TokenRecord;
 use holdfast_barrier::{Appended, FormatGate, Name, ScanGuard, Stored, Txn};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Fields, Method, Object, Refusal, Reply, Route, TOKEN_FIELDS,
-    TOKEN_POLICIES, TokenSettings, TokenType, join, mounts, pattern, shown_networks,
+    Call, Field, FieldKind, Fields, Object, Refusal, Reply, Route, SysContext, SysMethod,
+    TOKEN_FIELDS, TOKEN_POLICIES, TokenSettings, TokenType, join, mounts, pattern, shown_networks,
 };
 use holdfast_types::limits::TOKEN_POLICIES_MAX;
 use holdfast_types::{CanonPath, Class};
@@ -92,16 +92,16 @@ pub(super) static ROUTES: &[Route] = &[
         "roles",
         "Lists the token roles.",
         &[],
-        &[Method::list(list)],
+        &[SysMethod::list(list)],
     ),
     Route::new(
         "roles/{role}",
         "Reads, writes and deletes a token role.",
         &FIELDS,
         &[
-            Method::read(read),
-            Method::write(write),
-            Method::delete(delete),
+            SysMethod::read(read),
+            SysMethod::write(write),
+            SysMethod::delete(delete),
         ],
     )
     .merges()
@@ -230,12 +230,12 @@ impl Role {
     }
 }
 
-fn roles(ctx: &Context<'_>) -> Name {
+fn roles(ctx: &SysContext<'_>) -> Name {
     ctx.root().with("role")
 }
 
 /// The role with this name.
-pub(super) fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Role>>, Refusal> {
+pub(super) fn load(ctx: &mut SysContext<'_>, name: &str) -> Result<Option<Arc<Role>>, Refusal> {
     let name = roles(ctx).with(name);
     Ok(ctx.txn.load(&name)?)
 }
@@ -253,18 +253,18 @@ pub(super) fn settings_of(txn: &mut Txn, token: &TokenRecord) -> Result<TokenSet
     Ok(role.settings.clone())
 }
 
-fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
+fn exists(ctx: &mut SysContext<'_>, call: &Call) -> Result<bool, Refusal> {
     let name = roles(ctx).with(call.param("role"));
     Ok(ctx.txn.contains(&name)?)
 }
 
-fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let names = roles(ctx);
     let found = ctx.txn.list(&names, ScanGuard::PointInTime)?;
     Reply::keys(found.into_iter().map(|child| child.segment).collect())
 }
 
-fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let role = load(ctx, call.param("role"))?.ok_or(Refusal::NotFound)?;
     let mut data = Object::new();
     role.settings.show(&mut data);
@@ -316,7 +316,7 @@ fn sorted(names: &[String]) -> Vec<&str> {
     names
 }
 
-fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("role");
     if name.len() > NAME_BYTES_MAX {
         let text = format!("is longer than {NAME_BYTES_MAX} bytes");
@@ -396,13 +396,13 @@ fn update_settings(role: &mut Role, fields: &Fields, may_append: bool) -> Result
     Ok(())
 }
 
-fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn delete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = roles(ctx).with(call.param("role"));
     ctx.txn.delete(&name)?;
     Ok(Reply::none())
 }
 
-pub(super) fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn create(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("role");
     let role = load(ctx, name)?;
     let role =

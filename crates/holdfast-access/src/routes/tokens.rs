@@ -3,8 +3,8 @@
 use super::{token_create, token_lookup, token_renew, token_revoke, token_roles};
 use crate::token::{accessors, imported};
 use holdfast_contract::{
-    Call, Class, Context, Field, FieldKind, Guard, Kind, Method, Refusal, Reply, Route,
-    Sensitivity, join,
+    Call, Class, Field, FieldKind, Guard, Kind, Refusal, Reply, Route, Sensitivity, SysContext,
+    SysMethod, join,
 };
 
 /// The mount kind of `auth/token/`.
@@ -21,19 +21,19 @@ static TOKEN_ROUTES: &[Route] = &[
         "create",
         "Creates a child of the calling token.",
         CREATE,
-        &[Method::write(token_create::child)],
+        &[SysMethod::write(token_create::child)],
     ),
     Route::new(
         "create/{role}",
         "Creates a token with a token role.",
         &CREATE_WITH_ROLE,
-        &[Method::write(token_roles::create)],
+        &[SysMethod::write(token_roles::create)],
     ),
     Route::new(
         "create-orphan",
         "Creates an orphan token.",
         CREATE,
-        &[Method::write(token_create::orphan)],
+        &[SysMethod::write(token_create::orphan)],
     )
     .guard(Guard::Sudo),
     Route::new(
@@ -41,8 +41,8 @@ static TOKEN_ROUTES: &[Route] = &[
         "Looks up a token.",
         LOOKUP,
         &[
-            Method::read(token_lookup::by_token),
-            Method::query(token_lookup::by_token),
+            SysMethod::read(token_lookup::by_token),
+            SysMethod::query(token_lookup::by_token),
         ],
     ),
     Route::new(
@@ -50,71 +50,71 @@ static TOKEN_ROUTES: &[Route] = &[
         "Looks up the calling token.",
         &[OWN_TOKEN],
         &[
-            Method::read(token_lookup::calling_token),
-            Method::query(token_lookup::calling_token),
+            SysMethod::read(token_lookup::calling_token),
+            SysMethod::query(token_lookup::calling_token),
         ],
     ),
     Route::new(
         "lookup-accessor",
         "Looks up the token with the given accessor.",
         ACCESSOR_ONLY,
-        &[Method::query(token_lookup::by_accessor)],
+        &[SysMethod::query(token_lookup::by_accessor)],
     ),
     Route::new(
         "renew",
         "Renews a token.",
         &[TOKEN, INCREMENT],
-        &[Method::write(token_renew::by_token)],
+        &[SysMethod::write(token_renew::by_token)],
     ),
     Route::new(
         "renew-self",
         "Renews the calling token.",
         &[OWN_TOKEN, INCREMENT],
-        &[Method::write(token_renew::calling_token)],
+        &[SysMethod::write(token_renew::calling_token)],
     ),
     Route::new(
         "renew-accessor",
         "Renews the token with the given accessor.",
         &[ACCESSOR, INCREMENT],
-        &[Method::write(token_renew::by_accessor)],
+        &[SysMethod::write(token_renew::by_accessor)],
     ),
     Route::new(
         "revoke",
         "Revokes a token and its children.",
         &[TOKEN],
-        &[Method::write(token_revoke::by_token)],
+        &[SysMethod::write(token_revoke::by_token)],
     ),
     Route::new(
         "revoke-self",
         "Revokes the calling token and its children.",
         &[],
-        &[Method::write(token_revoke::calling_token)],
+        &[SysMethod::write(token_revoke::calling_token)],
     ),
     Route::new(
         "revoke-orphan",
         "Revokes a token but not its children, which become orphans.",
         &[TOKEN],
-        &[Method::write(token_revoke::without_children)],
+        &[SysMethod::write(token_revoke::without_children)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "revoke-accessor",
         "Revokes the token with the given accessor and its children.",
         ACCESSOR_ONLY,
-        &[Method::write(token_revoke::by_accessor)],
+        &[SysMethod::write(token_revoke::by_accessor)],
     ),
     Route::new(
         "accessors",
         "Lists the accessors of all tokens.",
         &[],
-        &[Method::list(list_accessors)],
+        &[SysMethod::list(list_accessors)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "tidy",
         "Does nothing. Records of expired and revoked tokens are deleted automatically.",
         &[],
-        &[Method::query(tidy)],
+        &[SysMethod::query(tidy)],
     ),
 ];
 
@@ -215,12 +215,12 @@ const CREATE_FIELDS: [Field; 13] = [
     .public(),
 ];
 
-fn list_accessors(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn list_accessors(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     Reply::keys(accessors(ctx.txn, ctx.namespace)?)
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "the shape of every handler")]
-fn tidy(_: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn tidy(_: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let reply = Reply {
         status: Some(202),
         ..Reply::none()

@@ -2,7 +2,7 @@
 
 use super::Place;
 use holdfast_barrier::Name;
-use holdfast_contract::{Context, LastRead, Object, Refusal};
+use holdfast_contract::{LastRead, Object, Refusal, SysContext};
 use holdfast_engines::kv_v1;
 use holdfast_engines::kv_v2::authors::{Action, Author};
 use holdfast_engines::kv_v2::record::{
@@ -37,7 +37,7 @@ pub(super) struct History {
 
 /// The metadata of a secret. One of KV v1 gets that of a first version which the caller writes now.
 pub(super) fn record(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     place: &Place,
 ) -> Result<Option<SecretRecord>, Refusal> {
     if place.is_versioned() {
@@ -81,7 +81,7 @@ pub(super) fn check_value_remains(record: &SecretRecord, now_ms: u64) -> Result<
 }
 
 /// The name of an existing value. The context is that of the secret's mount.
-fn value_name(ctx: &mut Context<'_>, place: &Place, number: u64) -> Result<Name, Refusal> {
+fn value_name(ctx: &mut SysContext<'_>, place: &Place, number: u64) -> Result<Name, Refusal> {
     if !place.is_versioned() {
         return Ok(kv_v1::name(ctx.root(), &place.path));
     }
@@ -92,7 +92,7 @@ fn value_name(ctx: &mut Context<'_>, place: &Place, number: u64) -> Result<Name,
 impl History {
     /// Reads the values of the versions in `record`. `path_bytes` is the length of both paths.
     pub(super) fn load(
-        ctx: &mut Context<'_>,
+        ctx: &mut SysContext<'_>,
         place: &Place,
         record: SecretRecord,
         path_bytes: usize,
@@ -164,7 +164,7 @@ impl History {
     }
 
     /// Writes the secret to a path that has none.
-    pub(super) fn store(self, ctx: &mut Context<'_>, to: &Place) -> Result<(), Refusal> {
+    pub(super) fn store(self, ctx: &mut SysContext<'_>, to: &Place) -> Result<(), Refusal> {
         let Self { mut record, values } = self;
         let ctx = &mut ctx.on_mount(&to.mount);
         for (number, value) in record.with_value().zip(values) {
@@ -189,7 +189,7 @@ impl History {
 
 /// Otherwise a secret that is in use would be listed as unused after a move.
 pub(super) fn carry_last_read(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     from: &Place,
     to: &Place,
 ) -> Result<(), Refusal> {
@@ -202,7 +202,7 @@ pub(super) fn carry_last_read(
 }
 
 /// Deletes a secret with all its versions.
-pub(super) fn erase(ctx: &mut Context<'_>, place: &Place) -> Result<(), Refusal> {
+pub(super) fn erase(ctx: &mut SysContext<'_>, place: &Place) -> Result<(), Refusal> {
     let record = record(ctx, place)?.ok_or(Refusal::NotFound)?;
     let (ctx, path) = (&mut ctx.on_mount(&place.mount), &place.path);
     for number in record.with_value() {

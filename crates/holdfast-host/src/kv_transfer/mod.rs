@@ -14,7 +14,7 @@ pub use restore::KvRestore;
 
 use crate::sync;
 use history::History;
-use holdfast_contract::{Context, Kind, MountEntry, Refusal, Reply, SecretRead, mounts};
+use holdfast_contract::{Kind, MountEntry, Refusal, Reply, SecretRead, SysContext, mounts};
 use holdfast_engines::kv_v1::{self, KV_V1};
 use holdfast_engines::kv_v2::config::MountConfig;
 use holdfast_engines::kv_v2::record::{Deletion, SecretRecord};
@@ -56,7 +56,7 @@ struct Place {
 
 impl Place {
     fn find(
-        ctx: &mut Context<'_>,
+        ctx: &mut SysContext<'_>,
         rights: &Rights,
         field: &str,
         given: &str,
@@ -104,7 +104,7 @@ impl Place {
         format!("{}{}", self.mount.path, self.path)
     }
 
-    fn exists(&self, ctx: &mut Context<'_>) -> Result<bool, Refusal> {
+    fn exists(&self, ctx: &mut SysContext<'_>) -> Result<bool, Refusal> {
         let ctx = &mut ctx.on_mount(&self.mount);
         if self.is_versioned() {
             return Ok(names::load(ctx, &self.path)?.is_some());
@@ -115,7 +115,7 @@ impl Place {
 
     /// The caller's read of the secret, for its last read time and for anomaly detection. KV v1 has
     /// no record of the secret under this name, so no time is stored there.
-    fn read(&self, ctx: &mut Context<'_>) -> Option<SecretRead> {
+    fn read(&self, ctx: &mut SysContext<'_>) -> Option<SecretRead> {
         let path = CanonPath::parse(&self.route("data")).ok()?;
         Some(SecretRead {
             place: Some((Arc::clone(&self.mount), path)),
@@ -131,7 +131,7 @@ impl KvTransfer<'_> {
     /// # Errors
     /// When a right is missing, the source does not exist, the destination does, or something would
     /// be lost.
-    pub fn run(&self, ctx: &mut Context<'_>) -> Result<(Reply, Arc<MountEntry>), Refusal> {
+    pub fn run(&self, ctx: &mut SysContext<'_>) -> Result<(Reply, Arc<MountEntry>), Refusal> {
         let rights = Rights::of_caller(ctx)?;
         let from = Place::find(ctx, &rights, "from", self.from)?;
         let to = Place::find(ctx, &rights, "to", self.to)?;
@@ -182,7 +182,7 @@ impl KvTransfer<'_> {
     /// What is taken from the source, if the caller may read all of it, and erase it for a move.
     fn source(
         &self,
-        ctx: &mut Context<'_>,
+        ctx: &mut SysContext<'_>,
         rights: &Rights,
         from: &Place,
     ) -> Result<History, Refusal> {
@@ -208,7 +208,7 @@ impl KvTransfer<'_> {
     /// follow it. Returns warnings.
     fn check_references(
         &self,
-        ctx: &mut Context<'_>,
+        ctx: &mut SysContext<'_>,
         from: &Place,
         to: &Place,
     ) -> Result<Vec<String>, Refusal> {
@@ -235,7 +235,7 @@ impl KvTransfer<'_> {
 /// Whether an earlier request made this copy. Only callers who may read it learn that, because the
 /// answer would confirm a guessed value.
 fn is_copy(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     rights: &Rights,
     to: &Place,
     history: &History,
@@ -257,7 +257,7 @@ fn is_copy(
 
 /// Applies the settings of the mount in which a secret arrives. Returns warnings.
 fn apply_settings(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     record: &mut SecretRecord,
 ) -> Result<Vec<String>, Refusal> {
     let config = MountConfig::load(ctx)?;

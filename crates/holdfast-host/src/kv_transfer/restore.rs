@@ -10,7 +10,7 @@ use super::merge::Merged;
 use super::rights::Rights;
 use holdfast_access::Capability;
 use holdfast_barrier::Txn;
-use holdfast_contract::{Context, MountEntry, Object, Refusal, Reply};
+use holdfast_contract::{MountEntry, Object, Refusal, Reply, SysContext};
 use holdfast_engines::kv_v1;
 use holdfast_engines::kv_v2::authors::{Action, Author};
 use holdfast_engines::kv_v2::config::MountConfig;
@@ -35,7 +35,7 @@ pub struct KvRestore<'a> {
     /// The state in the snapshot.
     pub snapshot: &'a mut Txn,
     /// Finds the mount of a live context in the snapshot.
-    pub find_mount: fn(&mut Context<'_>, &mut Txn) -> Result<Arc<MountEntry>, Refusal>,
+    pub find_mount: fn(&mut SysContext<'_>, &mut Txn) -> Result<Arc<MountEntry>, Refusal>,
 }
 
 /// The live side of a restore.
@@ -51,7 +51,7 @@ impl KvRestore<'_> {
     ///
     /// # Errors
     /// When a right is missing, or the snapshot does not have the mount.
-    pub fn run(self, ctx: &mut Context<'_>) -> Result<(Reply, Arc<MountEntry>), Refusal> {
+    pub fn run(self, ctx: &mut SysContext<'_>) -> Result<(Reply, Arc<MountEntry>), Refusal> {
         let rights = Rights::of_caller(ctx)?;
         let place = Place::find(ctx, &rights, "path", self.path)?;
         rights.check((&place, "data"), Capability::Read, Object::new(), READ)?;
@@ -62,7 +62,7 @@ impl KvRestore<'_> {
             kind: place.kind,
             path: place.path.clone(),
         };
-        let then = &mut Context {
+        let then = &mut SysContext {
             txn: self.snapshot,
             ..ctx.on_mount(&source.mount)
         };
@@ -108,7 +108,7 @@ impl KvRestore<'_> {
 
 /// The value that a read of the secret returns.
 fn current_value(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     place: &Place,
     record: Option<&SecretRecord>,
 ) -> Result<Option<Zeroizing<Vec<u8>>>, Refusal> {
@@ -177,7 +177,7 @@ impl LiveSecret {
             .check((&self.place, "data"), capability, body, WRITE)
     }
 
-    fn has_value(&self, ctx: &mut Context<'_>, value: &[u8]) -> Result<bool, Refusal> {
+    fn has_value(&self, ctx: &mut SysContext<'_>, value: &[u8]) -> Result<bool, Refusal> {
         match current_value(ctx, &self.place, self.record.as_ref())? {
             Some(current) => Ok(parse(&current)? == parse(value)?),
             None => Ok(false),
@@ -185,7 +185,7 @@ impl LiveSecret {
     }
 
     /// Restores a secret of KV version 1.
-    fn overwrite(&self, ctx: &mut Context<'_>, value: &[u8]) -> Result<Reply, Refusal> {
+    fn overwrite(&self, ctx: &mut SysContext<'_>, value: &[u8]) -> Result<Reply, Refusal> {
         if self.has_value(ctx, value)? {
             return Ok(outcome(false, Vec::new()));
         }
@@ -202,7 +202,7 @@ impl LiveSecret {
     }
 
     /// The secret with the snapshot's history and settings, if the caller may restore them.
-    fn merge<'a>(&self, ctx: &mut Context<'_>, old: &'a History) -> Result<Merged<'a>, Refusal> {
+    fn merge<'a>(&self, ctx: &mut SysContext<'_>, old: &'a History) -> Result<Merged<'a>, Refusal> {
         let Self { place, rights, .. } = self;
         rights.check_versions(place, &old.record, ctx.now_ms())?;
         let Some(record) = &self.record else {
@@ -243,7 +243,7 @@ impl LiveSecret {
     /// Adds a version with the snapshot's current value, unless that is the current one already.
     fn make_current<'a>(
         &self,
-        ctx: &mut Context<'_>,
+        ctx: &mut SysContext<'_>,
         merged: &mut Merged<'a>,
         value: &'a [u8],
     ) -> Result<(), Refusal> {
@@ -271,7 +271,7 @@ impl LiveSecret {
 
     fn store<'a>(
         &self,
-        ctx: &mut Context<'_>,
+        ctx: &mut SysContext<'_>,
         mut merged: Merged<'a>,
         value: Option<&'a [u8]>,
     ) -> Result<Reply, Refusal> {

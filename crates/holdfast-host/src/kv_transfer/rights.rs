@@ -8,7 +8,7 @@ use super::Place;
 use super::history::History;
 use holdfast_access::{Acl, Capability, Inputs, Missing, acl_of_caller};
 use holdfast_contract::{
-    Context, Kind, MountEntry, Object, Operation, Refusal, decode, route_call,
+    Kind, MountEntry, Object, Operation, Refusal, SysContext, decode, route_call,
 };
 use holdfast_engines::kv_v2::record::SecretRecord;
 use holdfast_engines::support::object;
@@ -26,7 +26,7 @@ const DEMANDS: &str = "a policy demands an MFA code, an approval or response wra
 
 /// See [`holdfast_contract::Host::allows`].
 pub(crate) fn allows(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     operation: Operation,
     path: &str,
     body: Object,
@@ -47,7 +47,7 @@ pub(crate) fn allows(
 pub(super) struct Rights(Acl);
 
 impl Rights {
-    pub(super) fn of_caller(ctx: &mut Context<'_>) -> Result<Self, Refusal> {
+    pub(super) fn of_caller(ctx: &mut SysContext<'_>) -> Result<Self, Refusal> {
         let caller = ctx.caller.ok_or(Refusal::Denied)?;
         acl_of_caller(ctx.txn, caller, ctx.namespace_path).map(Self)
     }

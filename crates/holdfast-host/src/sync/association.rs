@@ -4,7 +4,7 @@ use super::copy::{self, Copy, Status};
 use super::{ASSOCIATIONS_MAX, NAME, NAMESPACES_MAX, destination, root, source, used};
 use holdfast_barrier::{Name, ScanGuard, Stored, Txn, TxnError};
 use holdfast_contract::{
-    Call, Context, Field, Method, MountEntry, Object, Refusal, Reply, Route, mounts,
+    Call, Field, MountEntry, Object, Refusal, Reply, Route, SysContext, SysMethod, mounts,
 };
 use holdfast_engines::support::fields::{flag, in_path, text};
 use holdfast_types::{MountId, NamespaceId, rfc3339_sortable};
@@ -53,31 +53,31 @@ pub static ROUTES: &[Route] = &[
         "sync/destinations/{type}/{name}/associations",
         "Shows the associations of a destination and their sync status.",
         ALL_FIELDS,
-        &[Method::read(read)],
+        &[SysMethod::read(read)],
     ),
     Route::new(
         "sync/destinations/{type}/{name}/associations/set",
         "Syncs a secret to a destination, or checks an existing association now. The caller must be allowed to read the secret.",
         SET_FIELDS,
-        &[Method::write(set)],
+        &[SysMethod::write(set)],
     ),
     Route::new(
         "sync/destinations/{type}/{name}/associations/remove",
         "Removes an association, which stops the sync of a secret.",
         REMOVE_FIELDS,
-        &[Method::write(remove)],
+        &[SysMethod::write(remove)],
     ),
     Route::new(
         "sync/associations",
         "Lists all synced secrets.",
         &[],
-        &[Method::list(list)],
+        &[SysMethod::list(list)],
     ),
     Route::new(
         "sync/associations/destinations",
         "Shows the sync destinations of a secret.",
         &[MOUNT, SECRET_NAME],
-        &[Method::read(destinations)],
+        &[SysMethod::read(destinations)],
     ),
 ];
 
@@ -145,14 +145,14 @@ impl Association {
     }
 
     /// The present path of the secret.
-    pub(super) fn shown_path(&self, ctx: &mut Context<'_>) -> Result<String, Refusal> {
+    pub(super) fn shown_path(&self, ctx: &mut SysContext<'_>) -> Result<String, Refusal> {
         let mount = mounts::by_id(ctx.txn, ctx.namespace, self.mount)?;
         let mount = mount.map_or_else(|| self.mount_path.clone(), |(mount, _)| mount.path.clone());
         Ok(format!("{mount}{}", self.path))
     }
 
     /// The present path of the secret, if no policy denies it to the caller.
-    pub(super) fn known_path(&self, ctx: &mut Context<'_>) -> Result<Option<String>, Refusal> {
+    pub(super) fn known_path(&self, ctx: &mut SysContext<'_>) -> Result<Option<String>, Refusal> {
         let path = self.shown_path(ctx)?;
         let mount = path.strip_suffix(&self.path).unwrap_or_default();
         let is_denied = (ctx.denies)(&format!("{mount}data/{}", self.path));
@@ -299,7 +299,7 @@ pub(super) fn of_secret(
 
 /// New associations also write the record of the destination, so a change of that is not based on an old list.
 pub(super) fn of_destination(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     id: &(String, String),
 ) -> Result<Vec<Association>, Refusal> {
     let destination = destination::name(ctx.namespace, id);
@@ -313,7 +313,7 @@ pub(super) fn of_destination(
 }
 
 /// Stores new associations.
-pub(super) fn add(ctx: &mut Context<'_>, new: &[Association]) -> Result<(), Refusal> {
+pub(super) fn add(ctx: &mut SysContext<'_>, new: &[Association]) -> Result<(), Refusal> {
     if new.is_empty() {
         return Ok(());
     }
@@ -338,14 +338,14 @@ pub(super) fn add(ctx: &mut Context<'_>, new: &[Association]) -> Result<(), Refu
         .try_for_each(|association| store(ctx, association))
 }
 
-pub(super) fn store(ctx: &mut Context<'_>, association: &Association) -> Result<(), Refusal> {
+pub(super) fn store(ctx: &mut SysContext<'_>, association: &Association) -> Result<(), Refusal> {
     let name = name(ctx.namespace, &association.secret(), &association.id());
     Ok(ctx.txn.store(&name, association)?)
 }
 
 /// Makes the associations due that failed before any copy had a name. A corrected template then applies at once.
 pub(super) fn retry_unnamed(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     associations: &[Association],
 ) -> Result<(), Refusal> {
     let is_unnamed = |one: &&Association| one.copies.is_empty() && !one.error.is_empty();
@@ -358,7 +358,10 @@ pub(super) fn retry_unnamed(
 }
 
 /// Commits that copies are deleted before the request deletes them. If it does not succeed, the leader goes on.
-pub(super) fn end(ctx: &mut Context<'_>, associations: &[Association]) -> Result<Reply, Refusal> {
+pub(super) fn end(
+    ctx: &mut SysContext<'_>,
+    associations: &[Association],
+) -> Result<Reply, Refusal> {
     let due_ms = ctx.stamp_ms().saturating_add(RETRY_MS);
     for association in associations {
         let mut ends = association.clone();
@@ -370,7 +373,7 @@ pub(super) fn end(ctx: &mut Context<'_>, associations: &[Association]) -> Result
 }
 
 /// Deletes an association. Its copies stay.
-pub(super) fn forget(ctx: &mut Context<'_>, association: &Association) -> Result<(), Refusal> {
+pub(super) fn forget(ctx: &mut SysContext<'_>, association: &Association) -> Result<(), Refusal> {
     let name = name(ctx.namespace, &association.secret(), &association.id());
     Ok(ctx.txn.delete(&name)?)
 }
@@ -381,7 +384,7 @@ fn answer(id: &(String, String), associated: Object) -> Reply {
     }))
 }
 
-fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let id = destination::id(call)?;
     destination::load(ctx, &id)?.ok_or(Refusal::NotFound)?;
     let mut associated = Object::new();
@@ -395,7 +398,7 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(answer(&id, associated))
 }
 
-fn set(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn set(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let id = destination::id(call)?;
     let text = |field: &str| call.fields.text(field).unwrap_or_default();
     let destination = destination::load(ctx, &id)?.ok_or(Refusal::NotFound)?;
@@ -434,7 +437,7 @@ fn set(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     })
 }
 
-fn remove(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn remove(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let id = destination::id(call)?;
     let text = |field: &str| call.fields.text(field).unwrap_or_default();
     let flag = |field: &str| call.fields.boolean(field) == Some(true);
@@ -468,7 +471,7 @@ fn remove(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     })
 }
 
-fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let all = all(ctx.txn, ctx.namespace)?;
     let mut info = Object::new();
     let mut total = 0_usize;
@@ -488,7 +491,7 @@ fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         .with("total_secrets", secrets))
 }
 
-fn destinations(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn destinations(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let text = |field: &str| {
         call.fields
             .text(field)

@@ -5,7 +5,7 @@ use super::destination::{self, Destination};
 use super::{names, source};
 use data_encoding::HEXLOWER;
 use holdfast_connectors::secret_store::{Action, Content, Error, SecretStore};
-use holdfast_contract::{BoxFuture, Context, Lookup, LookupError, Object, Refusal, Work};
+use holdfast_contract::{BoxFuture, Lookup, LookupError, Object, Refusal, SysContext, Work};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use sha2::{Digest, Sha256};
@@ -180,7 +180,7 @@ impl Lookup for Ask {
 
 /// What may be replaced by these actions was committed before.
 fn ask(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     store: &Arc<SecretStore>,
     actions: Vec<(String, Action)>,
 ) -> Result<Arc<Contents>, Refusal> {
@@ -199,7 +199,7 @@ fn read(copies: &[&Copy]) -> Vec<(String, Action)> {
 
 /// The names at the destination that belong to copies of other secrets. Nobody may replace these. Is only needed, and complete,
 /// while a copy of this secret has not been begun.
-fn taken(ctx: &mut Context<'_>, own: &Association) -> Result<BTreeSet<String>, Refusal> {
+fn taken(ctx: &mut SysContext<'_>, own: &Association) -> Result<BTreeSet<String>, Refusal> {
     if own.copies.iter().all(Copy::may_exist) {
         return Ok(BTreeSet::new());
     }
@@ -213,7 +213,7 @@ fn taken(ctx: &mut Context<'_>, own: &Association) -> Result<BTreeSet<String>, R
 /// Writes the copies that are missing or old. Returns whether this has to be called again after the association was committed.
 /// With `force`, also replaces what somebody else has changed, but no copy of another secret.
 pub(super) fn update(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     association: &mut Association,
     force: bool,
 ) -> Result<bool, Refusal> {
@@ -284,7 +284,7 @@ pub(super) fn update(
 
 /// Finds out which values to copy, and chooses names for new copies. Copies without a value stay.
 fn plan(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     association: &mut Association,
     destination: &Destination,
     data: &Object,
@@ -359,7 +359,7 @@ fn whole(kind: &str, data: &Object) -> Zeroizing<String> {
 
 /// Deletes all copies of a secret that Holdfast wrote. With `force`, also those that somebody else has changed.
 pub(super) fn delete_all(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     association: &Association,
     force: bool,
 ) -> Result<(), Refusal> {

@@ -10,7 +10,8 @@ use super::{NAME, copy, names, root, source};
 use holdfast_barrier::{FormatGate, Name, ScanGuard, Stored, TxnError};
 use holdfast_connectors::secret_store::SecretStore;
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Method, Object, Refusal, Reply, Route, Value, mounts,
+    Call, Field, FieldKind, Method, Object, Refusal, Reply, Route, SysContext, SysMethod, Value,
+    mounts,
 };
 use holdfast_engines::support::fields::{flag, in_path};
 use holdfast_engines::support::input;
@@ -53,7 +54,7 @@ static DELETE_FIELDS: &[Field] = &[
     NAME,
 ];
 
-static WRITE: [Method; 1] = [Method::write(write)];
+static WRITE: [Method; 1] = [SysMethod::write(write)];
 
 const fn of_kind(pattern: &'static str, summary: &'static str, fields: &'static [Field]) -> Route {
     Route::new(pattern, summary, fields, &WRITE).exists(exists)
@@ -65,13 +66,13 @@ pub static ROUTES: &[Route] = &[
         "sync/destinations",
         "Lists the sync destinations.",
         &[],
-        &[Method::list(list)],
+        &[SysMethod::list(list)],
     ),
     Route::new(
         "sync/destinations/{type}",
         "Lists the destinations of one type.",
         &[TYPE],
-        &[Method::list(list_kind)],
+        &[SysMethod::list(list_kind)],
     ),
     of_kind(
         "sync/destinations/aws-sm/{name}",
@@ -107,7 +108,7 @@ pub static ROUTES: &[Route] = &[
         "sync/destinations/{type}/{name}",
         "Shows or deletes a destination.",
         DELETE_FIELDS,
-        &[Method::read(read), Method::delete(delete)],
+        &[SysMethod::read(read), SysMethod::delete(delete)],
     ),
 ];
 
@@ -203,7 +204,7 @@ pub(super) fn id(call: &Call) -> Result<(String, String), Refusal> {
 }
 
 pub(super) fn load(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     id: &(String, String),
 ) -> Result<Option<Arc<Destination>>, Refusal> {
     Ok(ctx.txn.load(&name(ctx.namespace, id))?)
@@ -211,7 +212,7 @@ pub(super) fn load(
 
 /// Writes the record of a destination again, so that a concurrent change of its settings conflicts with a new secret there.
 pub(super) fn touch(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     id: &(String, String),
     destination: &Destination,
 ) -> Result<(), Refusal> {
@@ -220,18 +221,18 @@ pub(super) fn touch(
 
 /// The destination of an association.
 pub(super) fn of(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     association: &Association,
 ) -> Result<Arc<Destination>, Refusal> {
     let missing = Refusal::Invalid("the destination does not exist".to_owned());
     load(ctx, &association.id())?.ok_or(missing)
 }
 
-fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
+fn exists(ctx: &mut SysContext<'_>, call: &Call) -> Result<bool, Refusal> {
     Ok(load(ctx, &id(call)?)?.is_some())
 }
 
-fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let mut kinds = Object::new();
     let mut total = 0;
     for kind in ctx.txn.list(&all(ctx.namespace), ScanGuard::PointInTime)? {
@@ -248,7 +249,7 @@ fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         .with("total_destinations", total))
 }
 
-fn list_kind(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn list_kind(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let names = ctx.txn.list(
         &all(ctx.namespace).with(call.param("type")),
         ScanGuard::PointInTime,
@@ -258,7 +259,7 @@ fn list_kind(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(Reply::keys(names)?.with("total_destinations", total))
 }
 
-fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let id = id(call)?;
     let destination = load(ctx, &id)?.ok_or(Refusal::NotFound)?;
     let mut secrets = Vec::new();
@@ -305,7 +306,11 @@ fn show(
 }
 
 /// A leader of an earlier version would ignore the newer settings, and has no cloud identity.
-fn check_format(ctx: &Context<'_>, kind: &Kind, destination: &Destination) -> Result<(), Refusal> {
+fn check_format(
+    ctx: &SysContext<'_>,
+    kind: &Kind,
+    destination: &Destination,
+) -> Result<(), Refusal> {
     let settings = &destination.settings;
     let is_set = |name: &str| settings.get(name).is_some_and(|text| !text.is_empty());
     let uses_identity =
@@ -319,7 +324,7 @@ fn check_format(ctx: &Context<'_>, kind: &Kind, destination: &Destination) -> Re
     }
 }
 
-fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let id = id(call)?;
     let kind = kinds::find(&id.0)?;
     let known = load(ctx, &id)?;
@@ -386,7 +391,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 /// Refuses a change with which somebody could get a secret or the credential: whoever decides where copies go may read them.
 fn check_change(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     call: &Call,
     kind: &Kind,
     (known, new): (&Destination, &Destination),
@@ -423,7 +428,7 @@ fn check_change(
     Ok(())
 }
 
-fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn delete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let id = id(call)?;
     if load(ctx, &id)?.is_none() {
         return Ok(Reply::none());

@@ -34,7 +34,7 @@ pub(crate) use source::{is_synced, on_delete};
 
 use association::Association;
 use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
-use holdfast_contract::{Context, Field, Refusal, mounts};
+use holdfast_contract::{Field, Refusal, SysContext, mounts};
 use holdfast_engines::support::fields::in_path;
 use holdfast_types::{Class, MountId, NamespaceId};
 
@@ -112,7 +112,7 @@ pub fn due(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<Due>, TxnError> 
 ///
 /// # Errors
 /// When this node cannot do it now. Errors of the destination are stored, and shown with the association.
-pub fn advance(ctx: &mut Context<'_>, due: &Due) -> Result<bool, Refusal> {
+pub fn advance(ctx: &mut SysContext<'_>, due: &Due) -> Result<bool, Refusal> {
     let name = association::name(ctx.namespace, &due.secret, &due.destination);
     let Some(known) = ctx.txn.load::<Association>(&name)? else {
         return Ok(false);

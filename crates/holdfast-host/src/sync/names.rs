@@ -3,7 +3,7 @@
 use super::association::Association;
 use super::destination::Destination;
 use super::kinds::{self, Kind};
-use holdfast_contract::{Context, Refusal, mounts, namespaces};
+use holdfast_contract::{Refusal, SysContext, mounts, namespaces};
 use holdfast_engines::support::template::{Budget, Facts, expand};
 
 /// The letters that a system uses.
@@ -129,7 +129,7 @@ pub(super) fn check(kind: &Kind, template: &str, by_key: bool) -> Result<(), Ref
 
 /// The name of the copy of a secret, or of one of its keys.
 pub(super) fn of_copy(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     association: &Association,
     destination: &Destination,
     key: &str,

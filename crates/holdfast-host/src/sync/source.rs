@@ -3,7 +3,7 @@
 use super::association::{self, Association};
 use holdfast_access::{Capability, acl_of_caller};
 use holdfast_barrier::{Name, Txn, TxnError};
-use holdfast_contract::{Context, MountEntry, Object, Refusal, SecretRead, mounts};
+use holdfast_contract::{MountEntry, Object, Refusal, SecretRead, SysContext, mounts};
 use holdfast_engines::kv_v2;
 use holdfast_types::{CanonPath, Class, MountId, NamespaceId};
 use std::sync::Arc;
@@ -27,7 +27,7 @@ fn has_versions(mount: &MountEntry) -> bool {
 
 /// The latest version of a secret with its number; `None` if it cannot be read, or its mount was removed.
 pub(super) fn latest(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     association: &Association,
 ) -> Result<Option<(u64, Object)>, Refusal> {
     let (mount, path) = (association.mount, association.path.as_str());
@@ -43,7 +43,7 @@ pub(super) fn latest(
 /// Finds a secret by its mount and its path there, or by the whole path if the mount is empty. The caller must be allowed to
 /// read it.
 pub(super) fn find(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     mount: &str,
     path: &str,
     field: &str,
@@ -76,7 +76,7 @@ pub(super) fn find(
 
 /// The caller's read of a secret that is copied, for the reply: whoever has it copied can read it there.
 pub(super) fn read_of(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     mount: &Arc<MountEntry>,
     path: &str,
 ) -> Result<SecretRead, Refusal> {
@@ -90,7 +90,7 @@ pub(super) fn read_of(
 
 /// Refuses callers who may not read a secret with a plain request: without a code, an approval or wrapping.
 pub(super) fn check_readable(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     mount_path: &str,
     path: &str,
 ) -> Result<(), Refusal> {
@@ -103,7 +103,7 @@ pub(super) fn check_readable(
 }
 
 /// Whether a path of the context's mount has an association that is not being removed.
-pub(crate) fn is_synced(ctx: &mut Context<'_>, path: &str) -> Result<bool, Refusal> {
+pub(crate) fn is_synced(ctx: &mut SysContext<'_>, path: &str) -> Result<bool, Refusal> {
     let found = association::of_secret(ctx.txn, ctx.namespace, ctx.mount.id, path)?;
     Ok(found.iter().any(|association| !association.ends))
 }
@@ -111,7 +111,7 @@ pub(crate) fn is_synced(ctx: &mut Context<'_>, path: &str) -> Result<bool, Refus
 /// Called when a secret was deleted. Its copies stay, and the result says where they are, unless the request deletes them too.
 /// They are compared at once, because a new secret with this path can get the same version number.
 pub(crate) fn on_delete(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     path: &str,
     with_copies: bool,
 ) -> Result<Vec<String>, Refusal> {

@@ -4,8 +4,8 @@ use super::{Settings, with_namespace};
 use crate::input::{keys_with_info, limited, public};
 use crate::store::{Entity, Group, Store, new_id};
 use holdfast_contract::{
-    Call, Class, Context, Field, FieldKind, Identity, Method, MountEntry, Refusal, Reply, Route,
-    mounts,
+    Call, Class, Field, FieldKind, Identity, MountEntry, Refusal, Reply, Route, SysContext,
+    SysMethod, mounts,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -28,7 +28,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "mfa/login-enforcement",
         "Lists the login enforcements.",
         &[],
-        &[Method::list(list)],
+        &[SysMethod::list(list)],
     ),
     Route::new(
         "mfa/login-enforcement/{name}",
@@ -51,9 +51,9 @@ pub(crate) static ROUTES: &[Route] = &[
             texts("identity_entity_ids", "Logins of these entities."),
         ],
         &[
-            Method::read(read),
-            Method::write(write),
-            Method::delete(delete),
+            SysMethod::read(read),
+            SysMethod::write(write),
+            SysMethod::delete(delete),
         ],
     ),
 ];
@@ -71,7 +71,7 @@ pub(super) struct Enforcement {
 }
 
 impl Enforcement {
-    pub(super) fn show(&self, ctx: &Context<'_>) -> Json {
+    pub(super) fn show(&self, ctx: &SysContext<'_>) -> Json {
         let shown = json!({
             "name": self.name,
             "id": self.id,
@@ -101,7 +101,11 @@ impl Enforcement {
     }
 
     /// Adds it to settings that have none with its name, and stores them.
-    pub(super) fn add(self, ctx: &mut Context<'_>, mut settings: Settings) -> Result<(), Refusal> {
+    pub(super) fn add(
+        self,
+        ctx: &mut SysContext<'_>,
+        mut settings: Settings,
+    ) -> Result<(), Refusal> {
         if settings.enforcements.len() >= ENFORCEMENTS_MAX {
             let text =
                 format!("a namespace can have at most {ENFORCEMENTS_MAX} login enforcements");
@@ -134,7 +138,7 @@ pub(super) fn rename_entity(settings: &mut Settings, from: &str, to: &str) {
     }
 }
 
-fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let settings = Settings::load(ctx.txn, ctx.namespace)?;
     let mut names: Vec<_> = settings
         .enforcements
@@ -148,7 +152,7 @@ fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     })
 }
 
-fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let settings = Settings::load(ctx.txn, ctx.namespace)?;
     let found = settings
         .enforcements
@@ -158,7 +162,7 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 /// Refuses conditions that no login can meet: a typing mistake would leave logins without MFA.
-fn check_conditions(ctx: &mut Context<'_>, call: &Call) -> Result<(), Refusal> {
+fn check_conditions(ctx: &mut SysContext<'_>, call: &Call) -> Result<(), Refusal> {
     let given = |field| call.fields.texts(field).unwrap_or_default();
     let refuse = |field, what| {
         Err(Refusal::field(
@@ -194,7 +198,7 @@ fn check_conditions(ctx: &mut Context<'_>, call: &Call) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut settings = (*Settings::load(ctx.txn, ctx.namespace)?).clone();
     let name = call.param("name");
     let at = settings
@@ -233,12 +237,12 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(Reply::none())
 }
 
-fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn delete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     remove(ctx, call.param("name"))?;
     Ok(Reply::none())
 }
 
-pub(super) fn remove(ctx: &mut Context<'_>, name: &str) -> Result<(), Refusal> {
+pub(super) fn remove(ctx: &mut SysContext<'_>, name: &str) -> Result<(), Refusal> {
     let mut settings = (*Settings::load(ctx.txn, ctx.namespace)?).clone();
     settings.enforcements.retain(|one| one.name != name);
     Ok(settings.store(ctx)?)

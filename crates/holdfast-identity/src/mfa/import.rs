@@ -9,25 +9,25 @@ use crate::store::{Entity, Store};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_barrier::Name;
-use holdfast_contract::{Context, Import, Object, Refusal, described};
+use holdfast_contract::{Object, Refusal, SysContext, SysImport, described};
 use holdfast_totp::{Algorithm, KEY_BYTES, Key, PERIOD_S_MAX};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
-pub(crate) static IMPORTS: &[Import] = &[
-    Import {
+pub(crate) static IMPORTS: &[SysImport] = &[
+    SysImport {
         name: "mfa-method",
         state: method_state,
         put: put_method,
         remove: remove_method,
     },
-    Import {
+    SysImport {
         name: "mfa-enforcement",
         state: enforcement_state,
         put: put_enforcement,
         remove: enforcements::remove,
     },
-    Import {
+    SysImport {
         name: "mfa-key",
         state: key_state,
         put: put_key,
@@ -35,13 +35,13 @@ pub(crate) static IMPORTS: &[Import] = &[
     },
 ];
 
-fn method_state(ctx: &mut Context<'_>, id: &str) -> Result<Option<Json>, Refusal> {
+fn method_state(ctx: &mut SysContext<'_>, id: &str) -> Result<Option<Json>, Refusal> {
     let settings = Settings::load(ctx.txn, ctx.namespace)?;
     let found = settings.methods.iter().find(|method| method.id == id);
     Ok(found.map(|method| method.show(ctx, &settings)))
 }
 
-fn put_method(ctx: &mut Context<'_>, id: &str, data: &Json) -> Result<(), Refusal> {
+fn put_method(ctx: &mut SysContext<'_>, id: &str, data: &Json) -> Result<(), Refusal> {
     check_id("key", id)?;
     let call = as_write(
         methods::ROUTES,
@@ -53,7 +53,7 @@ fn put_method(ctx: &mut Context<'_>, id: &str, data: &Json) -> Result<(), Refusa
 }
 
 /// An enforcement may still name the method until it is imported again, and accepts no code of it.
-fn remove_method(ctx: &mut Context<'_>, id: &str) -> Result<(), Refusal> {
+fn remove_method(ctx: &mut SysContext<'_>, id: &str) -> Result<(), Refusal> {
     if method_state(ctx, id)?.is_some() {
         methods::remove(ctx, id)?;
     }
@@ -71,7 +71,7 @@ struct EnforcementDescription {
     fields: Object,
 }
 
-fn enforcement_state(ctx: &mut Context<'_>, name: &str) -> Result<Option<Json>, Refusal> {
+fn enforcement_state(ctx: &mut SysContext<'_>, name: &str) -> Result<Option<Json>, Refusal> {
     let settings = Settings::load(ctx.txn, ctx.namespace)?;
     let found = settings.enforcements.iter().find(|one| one.name == name);
     Ok(found.map(|one| one.show(ctx)))
@@ -79,7 +79,7 @@ fn enforcement_state(ctx: &mut Context<'_>, name: &str) -> Result<Option<Json>, 
 
 /// Unlike the route, accepts methods and conditions that do not exist here: refusing the enforcement would let its logins
 /// through without MFA. One without any known method refuses them.
-fn put_enforcement(ctx: &mut Context<'_>, name: &str, data: &Json) -> Result<(), Refusal> {
+fn put_enforcement(ctx: &mut SysContext<'_>, name: &str, data: &Json) -> Result<(), Refusal> {
     let given: EnforcementDescription = described(data)?;
     check_id("id", &given.id)?;
     let call = as_write(
@@ -110,19 +110,19 @@ struct KeyDescription {
     skew: u64,
 }
 
-fn key_name(ctx: &Context<'_>, key: &str) -> Result<Name, Refusal> {
+fn key_name(ctx: &SysContext<'_>, key: &str) -> Result<Name, Refusal> {
     let (method, entity) = split(key)?;
     Ok(of_method(ctx.namespace, method).with(entity))
 }
 
 /// Leaves out which codes were used.
-fn key_state(ctx: &mut Context<'_>, key: &str) -> Result<Option<Json>, Refusal> {
+fn key_state(ctx: &mut SysContext<'_>, key: &str) -> Result<Option<Json>, Refusal> {
     let name = key_name(ctx, key)?;
     let found = ctx.txn.load::<EnrolledKey>(&name)?;
     Ok(found.map(|found| json!([found.0.secret, found.0.period_s, found.0.digits])))
 }
 
-fn put_key(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
+fn put_key(ctx: &mut SysContext<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
     let given: KeyDescription = described(data)?;
     let (method, entity) = split(key)?;
     if method_state(ctx, method)?.is_none() {
@@ -176,7 +176,7 @@ fn put_key(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal>
     Ok(ctx.txn.store(&name, &EnrolledKey(new))?)
 }
 
-fn remove_key(ctx: &mut Context<'_>, key: &str) -> Result<(), Refusal> {
+fn remove_key(ctx: &mut SysContext<'_>, key: &str) -> Result<(), Refusal> {
     let name = key_name(ctx, key)?;
     Ok(ctx.txn.delete(&name)?)
 }

@@ -5,8 +5,8 @@ use super::{Settings, root};
 use crate::store::{Entity, Store};
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Identity, LockoutSettings, Method, Refusal, Reply, Route,
-    mounts,
+    Call, Field, FieldKind, Identity, LockoutSettings, Refusal, Reply, Route, SysContext,
+    SysMethod, mounts,
 };
 use holdfast_lease::{Expiring, schedule};
 use holdfast_totp::{Key, Redeemed};
@@ -23,19 +23,19 @@ pub(crate) static ROUTES: &[Route] = &[
         "mfa/method/totp/generate",
         "Creates a TOTP key for the caller's entity, unless it has one.",
         &[METHOD_ID.required()],
-        &[Method::write(generate)],
+        &[SysMethod::write(generate)],
     ),
     Route::new(
         "mfa/method/totp/admin-generate",
         "Creates a TOTP key for an entity, unless it has one.",
         &[METHOD_ID.required(), ENTITY_ID],
-        &[Method::write(admin_generate)],
+        &[SysMethod::write(admin_generate)],
     ),
     Route::new(
         "mfa/method/totp/admin-destroy",
         "Deletes the TOTP key of an entity.",
         &[METHOD_ID.required(), ENTITY_ID],
-        &[Method::write(admin_destroy)],
+        &[SysMethod::write(admin_destroy)],
     ),
 ];
 
@@ -52,7 +52,7 @@ pub(super) fn of_method(namespace: NamespaceId, method: &str) -> Name {
 }
 
 /// Makes the leader delete the keys of a deleted method.
-pub(super) fn delete_all(ctx: &mut Context<'_>, method: &str) -> Result<(), TxnError> {
+pub(super) fn delete_all(ctx: &mut SysContext<'_>, method: &str) -> Result<(), TxnError> {
     let id = format!("{}/mfa/key/{method}", mounts::IDENTITY);
     let now_ms = ctx.now_ms();
     schedule(ctx.txn, ctx.namespace, now_ms, &Expiring::Records { id })
@@ -148,7 +148,7 @@ fn method(txn: &mut Txn, namespace: NamespaceId, call: &Call) -> Result<MfaMetho
     found.ok_or_else(|| Refusal::field("method_id", "is not the id or name of an MFA method"))
 }
 
-fn generate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn generate(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let caller = ctx.caller.ok_or(Refusal::Denied)?;
     let identity = caller.identity.as_ref().ok_or_else(|| {
         Refusal::Invalid("the token belongs to no entity; use a token from a login".to_owned())
@@ -156,7 +156,7 @@ fn generate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     create(ctx.txn, caller.home.id, call, identity)
 }
 
-fn admin_generate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn admin_generate(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let id = call.fields.text("entity_id").unwrap_or_default();
     let identity = match crate::load(ctx.txn, ctx.namespace, id) {
         Ok(Some(identity)) => identity,
@@ -193,7 +193,7 @@ fn create(
     Ok(Reply::json(reply))
 }
 
-fn admin_destroy(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn admin_destroy(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let method = method(ctx.txn, ctx.namespace, call)?;
     let entity = call.fields.text("entity_id").unwrap_or_default();
     let key = of_method(ctx.namespace, &method.id).with(entity);

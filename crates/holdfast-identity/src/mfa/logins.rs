@@ -3,7 +3,7 @@
 use super::{Codes, root};
 use crate::store::new_id;
 use holdfast_barrier::{Appended, FormatGate, Name, RestoreId, Stored, TxnError};
-use holdfast_contract::{Call, Context, Login, Refusal, mounts};
+use holdfast_contract::{Call, Login, Refusal, SysContext, mounts};
 use holdfast_lease::{Expiring, schedule, unschedule};
 use holdfast_types::{CanonPath, MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
@@ -53,7 +53,7 @@ fn entry(id: &str) -> Expiring {
 
 /// Stores a login and returns its id.
 pub(super) fn store(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     login: &Login,
     path: &CanonPath,
 ) -> Result<String, TxnError> {
@@ -75,7 +75,7 @@ pub(super) fn store(
 ///
 /// # Errors
 /// [`Refusal::WrongCode`] when there is none.
-pub fn resume(ctx: &mut Context<'_>, call: &Call) -> Result<Resumed, Refusal> {
+pub fn resume(ctx: &mut SysContext<'_>, call: &Call) -> Result<Resumed, Refusal> {
     let id = call.fields.text("mfa_request_id").unwrap_or_default();
     let unknown = || Refusal::WrongCode { entity: None };
     // Other texts may not be valid names.

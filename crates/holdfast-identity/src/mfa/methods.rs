@@ -5,7 +5,7 @@ use crate::input::public;
 use crate::store::new_id;
 use holdfast_barrier::Txn;
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Fields, Method, Object, Refusal, Reply, Route, join,
+    Call, Field, FieldKind, Fields, Object, Refusal, Reply, Route, SysContext, SysMethod, join,
 };
 use holdfast_totp::{Algorithm, KEY_BYTES, Key, PERIOD_S_MAX, QR_SIZE_MAX};
 use serde::{Deserialize, Serialize};
@@ -81,29 +81,29 @@ pub(crate) static ROUTES: &[Route] = &[
         "mfa/method",
         "Lists the MFA methods.",
         &[],
-        &[Method::list(list)],
+        &[SysMethod::list(list)],
     ),
     Route::new(
         "mfa/method/totp",
         "Lists the TOTP methods, creates one, or replaces the one with this name. Changes apply to new keys.",
         &SETTINGS,
-        &[Method::list(list), Method::write(create)],
+        &[SysMethod::list(list), SysMethod::write(create)],
     ),
     Route::new(
         "mfa/method/totp/{method_id}",
         "A TOTP method. A write replaces all settings except the name. Changes apply to new keys.",
         &SETTINGS_BY_ID,
         &[
-            Method::read(read),
-            Method::write(update),
-            Method::delete(delete),
+            SysMethod::read(read),
+            SysMethod::write(update),
+            SysMethod::delete(delete),
         ],
     ),
     Route::new(
         "mfa/method/{method_id}",
         "An MFA method.",
         &[METHOD_ID.in_path()],
-        &[Method::read(read)],
+        &[SysMethod::read(read)],
     ),
 ];
 
@@ -225,7 +225,7 @@ impl MfaMethod {
         Ok(())
     }
 
-    pub(super) fn show(&self, ctx: &Context<'_>, settings: &Settings) -> Json {
+    pub(super) fn show(&self, ctx: &SysContext<'_>, settings: &Settings) -> Json {
         let shown = json!({
             "id": self.id,
             "type": "totp",
@@ -243,7 +243,7 @@ impl MfaMethod {
     }
 }
 
-fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let settings = Settings::load(ctx.txn, ctx.namespace)?;
     let methods = settings.methods.iter();
     let info: Object = methods
@@ -256,7 +256,7 @@ fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     Ok(reply)
 }
 
-fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let settings = Settings::load(ctx.txn, ctx.namespace)?;
     let method = settings.method(call.param("method_id"));
     Ok(Reply::json(
@@ -264,7 +264,7 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     ))
 }
 
-fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn create(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let settings = Settings::load(ctx.txn, ctx.namespace)?;
     let name = call.fields.text("method_name").unwrap_or_default().trim();
     let known = settings.method(name).filter(|known| known.name == name);
@@ -273,7 +273,7 @@ fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(Reply::json(json!({ "method_id": id })))
 }
 
-fn update(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn update(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let settings = Settings::load(ctx.txn, ctx.namespace)?;
     let known = settings.method(call.param("method_id"));
     let known = known.ok_or(Refusal::NotFound)?;
@@ -286,7 +286,7 @@ fn update(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 pub(super) fn store(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     call: &Call,
     mut method: MfaMethod,
 ) -> Result<(), Refusal> {
@@ -319,7 +319,7 @@ pub(super) fn store(
     Ok(settings.store(ctx)?)
 }
 
-fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn delete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let settings = Settings::load(ctx.txn, ctx.namespace)?;
     let Some(method) = settings.method(call.param("method_id")) else {
         return Ok(Reply::none());
@@ -341,7 +341,7 @@ fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 /// Deletes a method and its keys.
-pub(super) fn remove(ctx: &mut Context<'_>, id: &str) -> Result<(), Refusal> {
+pub(super) fn remove(ctx: &mut SysContext<'_>, id: &str) -> Result<(), Refusal> {
     let mut settings = (*Settings::load(ctx.txn, ctx.namespace)?).clone();
     settings.methods.retain(|other| other.id != id);
     settings.max_validation_attempts.remove(id);

@@ -29,7 +29,7 @@ pub(crate) use methods::ROUTES as METHOD_ROUTES;
 use enforcements::Enforcement;
 use holdfast_barrier::{Appended, FormatGate, Name, Stored, Txn, TxnError};
 use holdfast_contract::{
-    Client, Context, Identity, Lockout, Login, MfaFactor, MfaRequirement, Refusal, mounts,
+    Client, Identity, Lockout, Login, MfaFactor, MfaRequirement, Refusal, SysContext, mounts,
 };
 use holdfast_types::{CanonPath, Class, NamespaceId};
 use methods::MfaMethod;
@@ -66,7 +66,7 @@ impl Settings {
         Ok(txn.load(&name)?.unwrap_or_default())
     }
 
-    fn store(&self, ctx: &mut Context<'_>) -> Result<(), TxnError> {
+    fn store(&self, ctx: &mut SysContext<'_>) -> Result<(), TxnError> {
         self.store_in(ctx.txn, ctx.namespace)
     }
 
@@ -108,7 +108,7 @@ pub(crate) fn follow_merge(
 }
 
 /// Adds the namespace to the response about a method or an enforcement.
-fn with_namespace(ctx: &Context<'_>, mut shown: Json) -> Json {
+fn with_namespace(ctx: &SysContext<'_>, mut shown: Json) -> Json {
     shown["namespace_id"] = crate::input::namespace_text(ctx.namespace).into();
     shown["namespace_path"] = ctx.namespace_path.into();
     shown
@@ -184,7 +184,7 @@ fn code(method: &str, text: &str) -> (String, Zeroizing<String>) {
 /// # Errors
 /// [`Refusal::WrongCode`] when a code is wrong; [`Refusal::Denied`] after too many wrong codes.
 pub fn check(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     login: &Login,
     identity: Option<&Identity>,
     path: &CanonPath,
@@ -243,7 +243,7 @@ pub fn check(
 ///
 /// # Errors
 /// As [`check`]; [`Refusal::Invalid`] when a code is missing.
-pub fn check_request(ctx: &mut Context<'_>, methods: &[String]) -> Result<(), Refusal> {
+pub fn check_request(ctx: &mut SysContext<'_>, methods: &[String]) -> Result<(), Refusal> {
     if methods.is_empty() {
         return Ok(());
     }

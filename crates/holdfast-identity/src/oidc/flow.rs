@@ -12,7 +12,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use holdfast_barrier::{HmacPurpose, Name, ScanGuard, Stored};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Guard, Identity, Method, Object, Refusal, Reply, Route,
+    Call, Field, FieldKind, Guard, Identity, Object, Refusal, Reply, Route, SysContext, SysMethod,
 };
 use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize};
@@ -79,7 +79,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "oidc/provider/{name}/authorize",
         "Authorization endpoint: issues an authorization code for the caller.",
         REQUEST,
-        &[Method::generate(authorize), Method::write(authorize)],
+        &[SysMethod::generate(authorize), SysMethod::write(authorize)],
     ),
     Route::new(
         "oidc/provider/{name}/client",
@@ -93,7 +93,7 @@ pub(crate) static ROUTES: &[Route] = &[
                 "The client's redirect URI.",
             ),
         ],
-        &[Method::read(check_client)],
+        &[SysMethod::read(check_client)],
     )
     .guard(Guard::OptionalToken),
     Route::new(
@@ -117,28 +117,28 @@ pub(crate) static ROUTES: &[Route] = &[
             Field::new("client_secret", FieldKind::Text, "The client's secret."),
             Field::new("code_verifier", FieldKind::Text, "The PKCE verifier."),
         ],
-        &[Method::write(exchange)],
+        &[SysMethod::write(exchange)],
     )
     .guard(Guard::Open),
     Route::new(
         "oidc/provider/{name}/userinfo",
         "UserInfo endpoint: returns the claims about the user of an access token.",
         &[NAME, AUTHORIZATION],
-        &[Method::read(user_info), Method::query(user_info)],
+        &[SysMethod::read(user_info), SysMethod::query(user_info)],
     )
     .guard(Guard::Open),
     Route::new(
         "oidc/provider/{name}/.well-known/openid-configuration",
         "The provider's OIDC discovery document.",
         &[NAME],
-        &[Method::read(describe)],
+        &[SysMethod::read(describe)],
     )
     .guard(Guard::Open),
     Route::new(
         "oidc/provider/{name}/.well-known/keys",
         "The public keys (JWKS) that verify the provider's tokens.",
         &[NAME],
-        &[Method::read(keys)],
+        &[SysMethod::read(keys)],
     )
     .guard(Guard::Open),
 ];
@@ -197,17 +197,17 @@ impl Failure {
     }
 }
 
-fn provider(ctx: &mut Context<'_>, call: &Call) -> Result<Arc<Provider>, Refusal> {
+fn provider(ctx: &mut SysContext<'_>, call: &Call) -> Result<Arc<Provider>, Refusal> {
     check_published(ctx)?;
     settings::load(ctx, call.param("name"))?.ok_or(Refusal::NotFound)
 }
 
-fn codes_name(ctx: &mut Context<'_>, client_id: &str) -> Name {
+fn codes_name(ctx: &mut SysContext<'_>, client_id: &str) -> Name {
     settings::names(ctx, "code").with(client_id)
 }
 
 /// Deletes codes of a deleted client. Any that remain are useless.
-pub(crate) fn delete_codes(ctx: &mut Context<'_>, client_id: &str) -> Result<(), Refusal> {
+pub(crate) fn delete_codes(ctx: &mut SysContext<'_>, client_id: &str) -> Result<(), Refusal> {
     let name = codes_name(ctx, client_id);
     ctx.txn.delete_below(
         &name,
@@ -217,12 +217,12 @@ pub(crate) fn delete_codes(ctx: &mut Context<'_>, client_id: &str) -> Result<(),
     Ok(())
 }
 
-fn authorize(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn authorize(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let state = text(call, "state").unwrap_or_default();
     Ok(new_code(ctx, call)?.with("state", state))
 }
 
-fn new_code(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn new_code(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let provider = match provider(ctx, call) {
         Err(Refusal::NotFound) => {
             return Ok(failure("invalid_request", "provider not found").reply());
@@ -278,7 +278,7 @@ fn new_code(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 /// The page on which users continue must not send anybody to an address that is not the client's, not even with an error.
-fn check_client(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn check_client(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let provider = provider(ctx, call)?;
     let id = text(call, "client_id").unwrap_or_default();
     let client = client(ctx, id)?.filter(|client| provider.allows(&client.id));
@@ -371,7 +371,7 @@ fn credentials(call: &Call) -> Option<(String, String)> {
 }
 
 fn authenticate(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     call: &Call,
     provider: &Provider,
 ) -> Result<Option<Arc<Client>>, Refusal> {
@@ -382,7 +382,7 @@ fn authenticate(
     Ok(found.filter(|client| bool::from(client.secret.as_bytes().ct_eq(secret.as_bytes()))))
 }
 
-fn exchange(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn exchange(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let provider = provider(ctx, call)?;
     let header = text(call, "authorization").filter(|header| !header.starts_with("Bearer "));
     if header.is_none() && text(call, "client_id").is_none() {
@@ -430,7 +430,11 @@ fn exchange(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 /// Finds a code and makes it invalid.
-fn take_code(ctx: &mut Context<'_>, client: &Client, given: &str) -> Result<Option<Code>, Refusal> {
+fn take_code(
+    ctx: &mut SysContext<'_>,
+    client: &Client,
+    given: &str,
+) -> Result<Option<Code>, Refusal> {
     let Some((entity, _)) = given.split_once('.') else {
         return Ok(None);
     };
@@ -469,7 +473,7 @@ fn verifies(challenge: Option<&(String, bool)>, verifier: &str) -> bool {
 
 /// An entity that may use the client.
 fn identity(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     client: &Client,
     entity: &str,
 ) -> Result<Option<Arc<Identity>>, Refusal> {
@@ -485,7 +489,7 @@ fn identity(
 
 /// Creates the ID token and the access token.
 fn issue(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     (client, key): (&Client, &NamedKey),
     (code, given): (&Code, &str),
     identity: &Identity,
@@ -518,7 +522,7 @@ fn issue(
 
 /// The claims of some scopes.
 fn of_scopes(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     scopes: &[String],
     identity: &Identity,
 ) -> Result<Object, Refusal> {
@@ -538,7 +542,7 @@ fn of_scopes(
     Ok(claims)
 }
 
-fn user_info(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn user_info(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let provider = provider(ctx, call)?;
     let header = text(call, "authorization").and_then(|header| header.split_once(' '));
     let token = header.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
@@ -578,7 +582,7 @@ fn client_of(token: &str) -> Option<String> {
 }
 
 /// The keys with which the provider's clients sign.
-fn key_names(ctx: &mut Context<'_>, provider: &Provider) -> Result<Vec<String>, Refusal> {
+fn key_names(ctx: &mut SysContext<'_>, provider: &Provider) -> Result<Vec<String>, Refusal> {
     let mut keys = BTreeSet::new();
     for name in settings::all::<Client>(ctx)? {
         let client = settings::load::<Client>(ctx, &name)?;
@@ -589,13 +593,13 @@ fn key_names(ctx: &mut Context<'_>, provider: &Provider) -> Result<Vec<String>, 
     Ok(keys.into_iter().collect())
 }
 
-fn keys(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn keys(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let provider = provider(ctx, call)?;
     let names = key_names(ctx, &provider)?;
     Ok(Reply::bare(public_keys(ctx, &names)?))
 }
 
-fn describe(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn describe(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let provider = provider(ctx, call)?;
     let issuer = provider.issuer_url(ctx, call.param("name"))?;
     let scopes = provider.scopes.iter().map(String::as_str);

@@ -10,49 +10,49 @@ use super::signature::{Algorithm, Pair, PublicKey, generate};
 use super::tokens::{self, Role, is_origin};
 use crate::import::{as_write, check_id};
 use crate::store::new_id;
-use holdfast_contract::{Context, Import, Object, Refusal, described};
+use holdfast_contract::{Object, Refusal, SysContext, SysImport, described};
 use serde::Deserialize;
 use serde_json::Value as Json;
 use zeroize::Zeroizing;
 
-pub(crate) static IMPORTS: &[Import] = &[
-    Import {
+pub(crate) static IMPORTS: &[SysImport] = &[
+    SysImport {
         name: "oidc-issuer",
         state: issuer_state,
         put: put_issuer,
         remove: remove_issuer,
     },
-    Import {
+    SysImport {
         name: "oidc-key",
         state: state::<NamedKey>,
         put: put_key,
         remove: remove_key,
     },
-    Import {
+    SysImport {
         name: "oidc-role",
         state: state::<Role>,
         put: put_role,
         remove: remove::<Role>,
     },
-    Import {
+    SysImport {
         name: "oidc-scope",
         state: state::<Scope>,
         put: put_scope,
         remove: remove::<Scope>,
     },
-    Import {
+    SysImport {
         name: "oidc-assignment",
         state: state::<Assignment>,
         put: put_assignment,
         remove: remove::<Assignment>,
     },
-    Import {
+    SysImport {
         name: "oidc-client",
         state: state::<Client>,
         put: put_client,
         remove: remove_client,
     },
-    Import {
+    SysImport {
         name: "oidc-provider",
         state: state::<Provider>,
         put: put_provider,
@@ -61,14 +61,14 @@ pub(crate) static IMPORTS: &[Import] = &[
 ];
 
 /// Built-in settings that nobody has changed count as missing. A key's rotation is no change.
-fn state<T: Setting>(ctx: &mut Context<'_>, name: &str) -> Result<Option<Json>, Refusal> {
+fn state<T: Setting>(ctx: &mut SysContext<'_>, name: &str) -> Result<Option<Json>, Refusal> {
     let builtin = T::builtin().filter(|_| T::BUILTIN == Some(name));
     let shown = settings::load::<T>(ctx, name)?.map(|found| found.show(false));
     let is_builtin = shown == builtin.map(|builtin| builtin.show(false));
     Ok(shown.filter(|_| !is_builtin).map(Json::Object))
 }
 
-fn remove<T: Setting>(ctx: &mut Context<'_>, name: &str) -> Result<(), Refusal> {
+fn remove<T: Setting>(ctx: &mut SysContext<'_>, name: &str) -> Result<(), Refusal> {
     let at = settings::names(ctx, T::KIND).with(name);
     Ok(ctx.txn.delete(&at)?)
 }
@@ -81,12 +81,12 @@ struct IssuerDescription {
     address: String,
 }
 
-fn issuer_state(ctx: &mut Context<'_>, _: &str) -> Result<Option<Json>, Refusal> {
+fn issuer_state(ctx: &mut SysContext<'_>, _: &str) -> Result<Option<Json>, Refusal> {
     let known = tokens::known_address(ctx)?;
     Ok((!known.is_empty()).then_some(Json::String(known)))
 }
 
-fn put_issuer(ctx: &mut Context<'_>, _: &str, data: &Json) -> Result<(), Refusal> {
+fn put_issuer(ctx: &mut SysContext<'_>, _: &str, data: &Json) -> Result<(), Refusal> {
     let IssuerDescription { issuer, address } = described(data)?;
     for (field, url) in [("issuer", &issuer), ("address", &address)] {
         if !url.is_empty() && !is_origin(url) {
@@ -96,7 +96,7 @@ fn put_issuer(ctx: &mut Context<'_>, _: &str, data: &Json) -> Result<(), Refusal
     tokens::set_issuer(ctx, issuer, address)
 }
 
-fn remove_issuer(ctx: &mut Context<'_>, _: &str) -> Result<(), Refusal> {
+fn remove_issuer(ctx: &mut SysContext<'_>, _: &str) -> Result<(), Refusal> {
     tokens::set_issuer(ctx, String::new(), String::new())
 }
 
@@ -123,7 +123,7 @@ fn label(field: &str, jwk: &Json) -> Result<(String, Algorithm), Refusal> {
 }
 
 fn key_pair(
-    ctx: &Context<'_>,
+    ctx: &SysContext<'_>,
     field: &str,
     jwk: &Json,
     default: Algorithm,
@@ -146,7 +146,7 @@ fn key_pair(
     ))
 }
 
-fn put_key(ctx: &mut Context<'_>, name: &str, data: &Json) -> Result<(), Refusal> {
+fn put_key(ctx: &mut SysContext<'_>, name: &str, data: &Json) -> Result<(), Refusal> {
     let given: KeyDescription = described(data)?;
     let call = as_write(keys::ROUTES, "oidc/key/{name}", name, given.fields)?;
     let algorithm = keys::algorithm(call.fields.text("algorithm").unwrap_or_default())?;
@@ -196,7 +196,7 @@ fn put_key(ctx: &mut Context<'_>, name: &str, data: &Json) -> Result<(), Refusal
     settings::save(ctx, name, &key)
 }
 
-fn remove_key(ctx: &mut Context<'_>, name: &str) -> Result<(), Refusal> {
+fn remove_key(ctx: &mut SysContext<'_>, name: &str) -> Result<(), Refusal> {
     if let Some(key) = settings::load::<NamedKey>(ctx, name)? {
         keys::discard(ctx, key.current.clone())?;
         keys::discard(ctx, key.next.clone())?;
@@ -204,12 +204,12 @@ fn remove_key(ctx: &mut Context<'_>, name: &str) -> Result<(), Refusal> {
     remove::<NamedKey>(ctx, name)
 }
 
-fn put_role(ctx: &mut Context<'_>, name: &str, data: &Json) -> Result<(), Refusal> {
+fn put_role(ctx: &mut SysContext<'_>, name: &str, data: &Json) -> Result<(), Refusal> {
     let call = as_write(tokens::ROUTES, "oidc/role/{name}", name, described(data)?)?;
     tokens::write_role(ctx, &call).map(drop)
 }
 
-fn put_scope(ctx: &mut Context<'_>, name: &str, data: &Json) -> Result<(), Refusal> {
+fn put_scope(ctx: &mut SysContext<'_>, name: &str, data: &Json) -> Result<(), Refusal> {
     let call = as_write(
         provider::ROUTES,
         "oidc/scope/{name}",
@@ -219,7 +219,7 @@ fn put_scope(ctx: &mut Context<'_>, name: &str, data: &Json) -> Result<(), Refus
     provider::write_scope(ctx, &call).map(drop)
 }
 
-fn put_assignment(ctx: &mut Context<'_>, name: &str, data: &Json) -> Result<(), Refusal> {
+fn put_assignment(ctx: &mut SysContext<'_>, name: &str, data: &Json) -> Result<(), Refusal> {
     let call = as_write(
         provider::ROUTES,
         "oidc/assignment/{name}",
@@ -229,7 +229,7 @@ fn put_assignment(ctx: &mut Context<'_>, name: &str, data: &Json) -> Result<(), 
     provider::write_assignment(ctx, &call).map(drop)
 }
 
-fn put_provider(ctx: &mut Context<'_>, name: &str, data: &Json) -> Result<(), Refusal> {
+fn put_provider(ctx: &mut SysContext<'_>, name: &str, data: &Json) -> Result<(), Refusal> {
     let call = as_write(
         provider::ROUTES,
         "oidc/provider/{name}",
@@ -249,7 +249,7 @@ struct ClientDescription {
     fields: Object,
 }
 
-fn put_client(ctx: &mut Context<'_>, name: &str, data: &Json) -> Result<(), Refusal> {
+fn put_client(ctx: &mut SysContext<'_>, name: &str, data: &Json) -> Result<(), Refusal> {
     let given: ClientDescription = described(data)?;
     let call = as_write(provider::ROUTES, "oidc/client/{name}", name, given.fields)?;
     check_id("id", &given.id)?;
@@ -264,7 +264,7 @@ fn put_client(ctx: &mut Context<'_>, name: &str, data: &Json) -> Result<(), Refu
     provider::adopt_client(ctx, &call, &given.id, &given.secret)
 }
 
-fn remove_client(ctx: &mut Context<'_>, name: &str) -> Result<(), Refusal> {
+fn remove_client(ctx: &mut SysContext<'_>, name: &str) -> Result<(), Refusal> {
     if let Some(client) = settings::load::<Client>(ctx, name)? {
         provider::forget_id(ctx, &client.id)?;
     }

@@ -11,7 +11,9 @@ use crate::store::new_id;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_barrier::{Name, Stored};
-use holdfast_contract::{Call, Context, Field, FieldKind, Method, Object, Refusal, Reply, Route};
+use holdfast_contract::{
+    Call, Field, FieldKind, Object, Refusal, Reply, Route, SysContext, SysMethod,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
@@ -34,7 +36,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "oidc/key",
         "Lists the keys.",
         settings::LIST,
-        &[Method::list(settings::list::<NamedKey>)],
+        &[SysMethod::list(settings::list::<NamedKey>)],
     ),
     Route::new(
         "oidc/key/{name}",
@@ -66,9 +68,9 @@ pub(crate) static ROUTES: &[Route] = &[
             ),
         ],
         &[
-            Method::read(read),
-            Method::write(write),
-            Method::delete(delete),
+            SysMethod::read(read),
+            SysMethod::write(write),
+            SysMethod::delete(delete),
         ],
     )
     .vault_requires_create(settings::exists::<NamedKey>)
@@ -84,7 +86,7 @@ pub(crate) static ROUTES: &[Route] = &[
                 "How long the previous version verifies tokens; the key's `verification_ttl` by default.",
             ),
         ],
-        &[Method::write(rotate_now)],
+        &[SysMethod::write(rotate_now)],
     ),
 ];
 
@@ -153,12 +155,12 @@ impl NamedKey {
     }
 }
 
-pub(super) fn private_name(ctx: &mut Context<'_>, id: &str) -> Name {
+pub(super) fn private_name(ctx: &mut SysContext<'_>, id: &str) -> Name {
     settings::names(ctx, "private").with(id)
 }
 
 /// Generates and stores a key pair.
-fn generate(ctx: &mut Context<'_>, algorithm: Algorithm, number: u8) -> Result<Key, Refusal> {
+fn generate(ctx: &mut SysContext<'_>, algorithm: Algorithm, number: u8) -> Result<Key, Refusal> {
     let pair = ctx.lookup(&Generate { algorithm, number })?;
     let id = new_id(ctx.txn);
     let name = private_name(ctx, &id);
@@ -170,7 +172,11 @@ fn generate(ctx: &mut Context<'_>, algorithm: Algorithm, number: u8) -> Result<K
     })
 }
 
-fn new_key(ctx: &mut Context<'_>, name: &str, algorithm: Algorithm) -> Result<NamedKey, Refusal> {
+fn new_key(
+    ctx: &mut SysContext<'_>,
+    name: &str,
+    algorithm: Algorithm,
+) -> Result<NamedKey, Refusal> {
     Ok(NamedKey {
         algorithm,
         rotation_period_s: DAY_S,
@@ -185,7 +191,7 @@ fn new_key(ctx: &mut Context<'_>, name: &str, algorithm: Algorithm) -> Result<Na
 
 /// The key with this name. Creates the default key.
 pub(crate) fn load_or_default(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     name: &str,
 ) -> Result<Option<Arc<NamedKey>>, Refusal> {
     let found = settings::load(ctx, name)?;
@@ -197,7 +203,7 @@ pub(crate) fn load_or_default(
     Ok(Some(Arc::new(key)))
 }
 
-fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     match settings::read::<NamedKey>(ctx, call) {
         Err(Refusal::NotFound) if call.param("name") == DEFAULT => Ok(Reply::json(json!({
             "algorithm": Algorithm::Rs256.name(),
@@ -219,7 +225,7 @@ pub(super) fn algorithm(name: &str) -> Result<Algorithm, Refusal> {
     })
 }
 
-fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
     let known = settings::load::<NamedKey>(ctx, name)?;
     let given = text(call, "algorithm").map(algorithm).transpose()?;
@@ -277,7 +283,7 @@ pub(super) fn check_periods(key: &NamedKey) -> Result<(), Refusal> {
     Err(Refusal::field("verification_ttl", &text))
 }
 
-fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn delete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
     let known = settings::load::<NamedKey>(ctx, name)?;
     let users = super::users_of_key(ctx, name, None)?;
@@ -290,7 +296,7 @@ fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 /// Deletes a private key.
-pub(super) fn discard(ctx: &mut Context<'_>, key: Key) -> Result<Key, Refusal> {
+pub(super) fn discard(ctx: &mut SysContext<'_>, key: Key) -> Result<Key, Refusal> {
     let name = private_name(ctx, &key.id);
     ctx.txn.delete(&name)?;
     Ok(key)
@@ -298,7 +304,7 @@ pub(super) fn discard(ctx: &mut Context<'_>, key: Key) -> Result<Key, Refusal> {
 
 /// Makes the next key the current one. The former key only verifies, by default for the key's
 /// `verification_ttl`.
-fn rotate(ctx: &mut Context<'_>, key: &mut NamedKey, ttl_s: Option<u64>) -> Result<(), Refusal> {
+fn rotate(ctx: &mut SysContext<'_>, key: &mut NamedKey, ttl_s: Option<u64>) -> Result<(), Refusal> {
     let now_ms = ctx.now_ms();
     let next = generate(ctx, key.algorithm, 0)?;
     let current = std::mem::replace(&mut key.next, next);
@@ -315,7 +321,7 @@ fn rotate(ctx: &mut Context<'_>, key: &mut NamedKey, ttl_s: Option<u64>) -> Resu
     Ok(())
 }
 
-fn rotate_now(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn rotate_now(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
     let unknown = || Refusal::Invalid(format!("no named key found at {}", quoted(name)));
     let is_new = settings::load::<NamedKey>(ctx, name)?.is_none();
@@ -330,7 +336,7 @@ fn rotate_now(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 /// Signs claims as a JSON web token. Rotates the key first if that is due.
 pub(crate) fn sign_token(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     name: &str,
     kind: &str,
     claims: &Object,
@@ -359,7 +365,7 @@ pub(crate) fn sign_token(
 
 /// The claims of a token that one of the named keys signed and that has not expired.
 pub(crate) fn verify_token(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     names: &[String],
     kind: &str,
     token: &str,
@@ -400,7 +406,7 @@ pub(crate) fn verify_token(
 }
 
 /// The public keys of named keys, as a JWK set.
-pub(crate) fn public_keys(ctx: &mut Context<'_>, names: &[String]) -> Result<Json, Refusal> {
+pub(crate) fn public_keys(ctx: &mut SysContext<'_>, names: &[String]) -> Result<Json, Refusal> {
     let now_ms = ctx.now_ms();
     let mut keys = Vec::new();
     for name in names {

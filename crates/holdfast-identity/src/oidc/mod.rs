@@ -15,11 +15,11 @@ pub(crate) use keys::ROUTES as KEY_ROUTES;
 pub(crate) use provider::ROUTES as PROVIDER_ROUTES;
 pub(crate) use tokens::ROUTES as TOKEN_ROUTES;
 
-use holdfast_contract::{Context, Refusal};
+use holdfast_contract::{Refusal, SysContext};
 
 /// The roles or clients that use a key; with `ttl_s`, only those whose tokens live longer.
 fn users_of_key(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     key: &str,
     ttl_s: Option<u64>,
 ) -> Result<Option<String>, Refusal> {

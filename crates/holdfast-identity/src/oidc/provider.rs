@@ -11,7 +11,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{
-    Call, Context, FieldKind, Identity, Method, Object, Refusal, Reply, Route,
+    Call, FieldKind, Identity, Object, Refusal, Reply, Route, SysContext, SysMethod,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -28,7 +28,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "oidc/assignment",
         "Lists the assignments.",
         settings::LIST,
-        &[Method::list(settings::list::<Assignment>)],
+        &[SysMethod::list(settings::list::<Assignment>)],
     ),
     Route::new(
         "oidc/assignment/{name}",
@@ -39,9 +39,9 @@ pub(crate) static ROUTES: &[Route] = &[
             public("group_ids", FieldKind::TextList, "IDs of groups."),
         ],
         &[
-            Method::read(settings::read::<Assignment>),
-            Method::write(write_assignment),
-            Method::delete(delete_assignment),
+            SysMethod::read(settings::read::<Assignment>),
+            SysMethod::write(write_assignment),
+            SysMethod::delete(delete_assignment),
         ],
     )
     .vault_requires_create(settings::exists::<Assignment>).merges(),
@@ -49,7 +49,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "oidc/scope",
         "Lists the scopes.",
         settings::LIST,
-        &[Method::list(settings::list::<Scope>)],
+        &[SysMethod::list(settings::list::<Scope>)],
     ),
     Route::new(
         "oidc/scope/{name}",
@@ -60,9 +60,9 @@ pub(crate) static ROUTES: &[Route] = &[
             public("description", FieldKind::Text, "A description."),
         ],
         &[
-            Method::read(settings::read::<Scope>),
-            Method::write(write_scope),
-            Method::delete(delete_scope),
+            SysMethod::read(settings::read::<Scope>),
+            SysMethod::write(write_scope),
+            SysMethod::delete(delete_scope),
         ],
     )
     .vault_requires_create(settings::exists::<Scope>).merges(),
@@ -70,7 +70,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "oidc/client",
         "Lists the clients.",
         settings::LIST,
-        &[Method::list(settings::list::<Client>)],
+        &[SysMethod::list(settings::list::<Client>)],
     ),
     Route::new(
         "oidc/client/{name}",
@@ -109,9 +109,9 @@ pub(crate) static ROUTES: &[Route] = &[
             ),
         ],
         &[
-            Method::read(settings::read::<Client>),
-            Method::write(write_client),
-            Method::delete(delete_client),
+            SysMethod::read(settings::read::<Client>),
+            SysMethod::write(write_client),
+            SysMethod::delete(delete_client),
         ],
     )
     .vault_requires_create(settings::exists::<Client>).merges(),
@@ -127,7 +127,7 @@ pub(crate) static ROUTES: &[Route] = &[
                 "List only the providers that this client may use.",
             ),
         ],
-        &[Method::list(list_providers)],
+        &[SysMethod::list(list_providers)],
     ),
     Route::new(
         "oidc/provider/{name}",
@@ -151,9 +151,9 @@ pub(crate) static ROUTES: &[Route] = &[
             ),
         ],
         &[
-            Method::read(read_provider),
-            Method::write(write_provider),
-            Method::delete(settings::delete::<Provider>),
+            SysMethod::read(read_provider),
+            SysMethod::write(write_provider),
+            SysMethod::delete(settings::delete::<Provider>),
         ],
     )
     .vault_requires_create(settings::exists::<Provider>).merges(),
@@ -319,7 +319,7 @@ impl Client {
     /// Whether an identity may use the client.
     pub(crate) fn admits(
         &self,
-        ctx: &mut Context<'_>,
+        ctx: &mut SysContext<'_>,
         identity: &Identity,
     ) -> Result<bool, Refusal> {
         for name in &self.assignments {
@@ -369,7 +369,11 @@ impl Setting for Provider {
 
 impl Provider {
     /// The `iss` of its tokens.
-    pub(crate) fn issuer_url(&self, ctx: &mut Context<'_>, name: &str) -> Result<String, Refusal> {
+    pub(crate) fn issuer_url(
+        &self,
+        ctx: &mut SysContext<'_>,
+        name: &str,
+    ) -> Result<String, Refusal> {
         let base = if self.issuer.is_empty() {
             base_url(ctx)?
         } else {
@@ -379,7 +383,7 @@ impl Provider {
     }
 
     /// Vault returns the whole URL as `issuer`, and clients are configured with it.
-    fn show_with_url(&self, ctx: &mut Context<'_>, name: &str) -> Result<Object, Refusal> {
+    fn show_with_url(&self, ctx: &mut SysContext<'_>, name: &str) -> Result<Object, Refusal> {
         let mut data = self.show(false);
         data.insert("issuer".to_owned(), self.issuer_url(ctx, name)?.into());
         Ok(data)
@@ -392,7 +396,7 @@ impl Provider {
 }
 
 /// A random text of letters, digits, `-` and `_`.
-pub(crate) fn random_text(ctx: &Context<'_>, length: usize) -> String {
+pub(crate) fn random_text(ctx: &SysContext<'_>, length: usize) -> String {
     let mut bytes = Zeroizing::new(vec![0; length]);
     ctx.txn.fill_random(&mut bytes);
     let mut text = URL_SAFE_NO_PAD.encode(&*bytes);
@@ -400,7 +404,7 @@ pub(crate) fn random_text(ctx: &Context<'_>, length: usize) -> String {
     text
 }
 
-pub(super) fn write_assignment(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn write_assignment(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
     if name == ALLOW_ALL {
         let text = "modification of assignment \"allow_all\" not allowed";
@@ -418,19 +422,19 @@ pub(super) fn write_assignment(ctx: &mut Context<'_>, call: &Call) -> Result<Rep
     Ok(Reply::none())
 }
 
-fn delete_assignment(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn delete_assignment(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name").to_owned();
     let users = settings::users(ctx, |client: &Client| client.assignments.contains(&name))?;
     settings::delete_unused::<Assignment>(ctx, call, users)
 }
 
-fn delete_scope(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn delete_scope(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name").to_owned();
     let users = settings::users(ctx, |provider: &Provider| provider.scopes.contains(&name))?;
     settings::delete_unused::<Scope>(ctx, call, users)
 }
 
-pub(super) fn write_scope(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn write_scope(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
     if name == "openid" || name.contains(' ') {
         let text = "must not be openid, which always exists, and must not contain spaces (the \"openid\" scope name is reserved)";
@@ -448,26 +452,26 @@ pub(super) fn write_scope(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
     Ok(Reply::none())
 }
 
-fn ids(ctx: &mut Context<'_>) -> Name {
+fn ids(ctx: &mut SysContext<'_>) -> Name {
     settings::names(ctx, "client-id")
 }
 
 /// The name of the client with this id.
-pub(crate) fn client_name(ctx: &mut Context<'_>, id: &str) -> Result<Option<String>, Refusal> {
+pub(crate) fn client_name(ctx: &mut SysContext<'_>, id: &str) -> Result<Option<String>, Refusal> {
     let at = ids(ctx).with(id);
     let name = ctx.txn.load::<ClientName>(&at)?;
     Ok(name.map(|name| name.0.clone()))
 }
 
 /// The client with this id.
-pub(crate) fn client(ctx: &mut Context<'_>, id: &str) -> Result<Option<Arc<Client>>, Refusal> {
+pub(crate) fn client(ctx: &mut SysContext<'_>, id: &str) -> Result<Option<Arc<Client>>, Refusal> {
     match client_name(ctx, id)? {
         Some(name) => settings::load(ctx, &name),
         None => Ok(None),
     }
 }
 
-fn new_client(ctx: &mut Context<'_>, call: &Call) -> Result<Client, Refusal> {
+fn new_client(ctx: &mut SysContext<'_>, call: &Call) -> Result<Client, Refusal> {
     let is_public = match text(call, "client_type") {
         None | Some("confidential") => false,
         Some("public") => true,
@@ -498,7 +502,7 @@ fn new_client(ctx: &mut Context<'_>, call: &Call) -> Result<Client, Refusal> {
     Ok(client)
 }
 
-fn write_client(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn write_client(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
     let known = settings::load::<Client>(ctx, name)?;
     let client = match known {
@@ -524,7 +528,7 @@ fn write_client(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 /// Stores a client of another server with its ID and secret. The call has its other settings.
 pub(super) fn adopt_client(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     call: &Call,
     id: &str,
     secret: &str,
@@ -550,7 +554,11 @@ pub(super) fn adopt_client(
     Ok(ctx.txn.store(&at, &ClientName(name.to_owned()))?)
 }
 
-fn change_client(ctx: &mut Context<'_>, call: &Call, mut client: Client) -> Result<Reply, Refusal> {
+fn change_client(
+    ctx: &mut SysContext<'_>,
+    call: &Call,
+    mut client: Client,
+) -> Result<Reply, Refusal> {
     if let Some(uris) = sorted(call, "redirect_uris")? {
         // Applications can have schemes of their own. These would run in the browser.
         let runs = |uri: &String| {
@@ -584,7 +592,7 @@ fn change_client(ctx: &mut Context<'_>, call: &Call, mut client: Client) -> Resu
     Ok(reply)
 }
 
-fn delete_client(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn delete_client(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     if let Some(client) = settings::load::<Client>(ctx, call.param("name"))? {
         forget_id(ctx, &client.id)?;
     }
@@ -592,19 +600,19 @@ fn delete_client(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 /// Deletes what refers to a client by its ID.
-pub(super) fn forget_id(ctx: &mut Context<'_>, id: &str) -> Result<(), Refusal> {
+pub(super) fn forget_id(ctx: &mut SysContext<'_>, id: &str) -> Result<(), Refusal> {
     let at = ids(ctx).with(id);
     ctx.txn.delete(&at)?;
     super::flow::delete_codes(ctx, id)
 }
 
-fn read_provider(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn read_provider(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
     let provider = settings::load::<Provider>(ctx, name)?.ok_or(Refusal::NotFound)?;
     Ok(Reply::data(provider.show_with_url(ctx, name)?))
 }
 
-fn list_providers(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn list_providers(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut keys = Vec::new();
     for name in settings::all::<Provider>(ctx)? {
         let is_listed = match text(call, "allowed_client_id") {
@@ -623,7 +631,7 @@ fn list_providers(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> 
     })
 }
 
-pub(super) fn write_provider(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn write_provider(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
     let known = settings::load::<Provider>(ctx, name)?;
     let mut provider = known.map_or_else(Provider::default, |known| (*known).clone());
@@ -652,7 +660,7 @@ pub(super) fn write_provider(ctx: &mut Context<'_>, call: &Call) -> Result<Reply
 }
 
 /// A warning if two scopes set the same claim.
-fn conflict(ctx: &mut Context<'_>, scopes: &[String]) -> Result<Option<String>, Refusal> {
+fn conflict(ctx: &mut SysContext<'_>, scopes: &[String]) -> Result<Option<String>, Refusal> {
     let mut owners = BTreeMap::new();
     for name in scopes {
         let Some(scope) = settings::load::<Scope>(ctx, name)? else {

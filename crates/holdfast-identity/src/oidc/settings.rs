@@ -3,7 +3,7 @@
 use crate::input::{AFTER, LIMIT, keys_with_info, page_of, quoted};
 use crate::store::Store;
 use holdfast_barrier::{Name, ScanGuard, Stored};
-use holdfast_contract::{Call, Context, Field, Object, Refusal, Reply};
+use holdfast_contract::{Call, Field, Object, Refusal, Reply, SysContext};
 use serde_json::Value as Json;
 use std::sync::Arc;
 
@@ -28,12 +28,12 @@ pub(crate) trait Setting: Stored + Clone {
     }
 }
 
-pub(crate) fn names(ctx: &mut Context<'_>, kind: &str) -> Name {
+pub(crate) fn names(ctx: &mut SysContext<'_>, kind: &str) -> Name {
     Store::of(ctx).root().with("oidc").with(kind)
 }
 
 pub(crate) fn load<T: Setting>(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     name: &str,
 ) -> Result<Option<Arc<T>>, Refusal> {
     let at = names(ctx, T::KIND).with(name);
@@ -45,7 +45,7 @@ pub(crate) fn load<T: Setting>(
 }
 
 pub(crate) fn save<T: Setting>(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     name: &str,
     setting: &T,
 ) -> Result<(), Refusal> {
@@ -64,7 +64,7 @@ pub(crate) fn save<T: Setting>(
 }
 
 /// The names of all settings of a type.
-pub(crate) fn all<T: Setting>(ctx: &mut Context<'_>) -> Result<Vec<String>, Refusal> {
+pub(crate) fn all<T: Setting>(ctx: &mut SysContext<'_>) -> Result<Vec<String>, Refusal> {
     let names = names(ctx, T::KIND);
     let found = ctx.txn.list(&names, ScanGuard::PointInTime)?;
     let mut names: Vec<String> = found.into_iter().map(|child| child.segment).collect();
@@ -76,7 +76,7 @@ pub(crate) fn all<T: Setting>(ctx: &mut Context<'_>) -> Result<Vec<String>, Refu
 
 /// Names the settings of a type that meet a condition, for an error; `None` if there are none.
 pub(crate) fn users<T: Setting>(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     uses: impl Fn(&T) -> bool,
 ) -> Result<Option<String>, Refusal> {
     let mut found = Vec::new();
@@ -95,7 +95,7 @@ pub(crate) fn users<T: Setting>(
 
 /// Refuses a field that names settings which do not exist.
 pub(crate) fn check_known<T: Setting>(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     field: &str,
     names: &[String],
 ) -> Result<(), Refusal> {
@@ -112,23 +112,23 @@ pub(crate) fn check_known<T: Setting>(
     Ok(())
 }
 
-pub(crate) fn exists<T: Setting>(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
+pub(crate) fn exists<T: Setting>(ctx: &mut SysContext<'_>, call: &Call) -> Result<bool, Refusal> {
     let name = call.param("name");
     Ok(T::BUILTIN == Some(name) || load::<T>(ctx, name)?.is_some())
 }
 
-pub(crate) fn read<T: Setting>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(crate) fn read<T: Setting>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let found = load::<T>(ctx, call.param("name"))?;
     Ok(Reply::data(found.ok_or(Refusal::NotFound)?.show(false)))
 }
 
-pub(crate) fn delete<T: Setting>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(crate) fn delete<T: Setting>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     delete_unused::<T>(ctx, call, None)
 }
 
 /// Deletes settings, unless they are built in or have [`users`].
 pub(crate) fn delete_unused<T: Setting>(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     call: &Call,
     users: Option<String>,
 ) -> Result<Reply, Refusal> {
@@ -151,7 +151,7 @@ pub(crate) fn delete_unused<T: Setting>(
     Ok(Reply::none())
 }
 
-pub(crate) fn list<T: Setting>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(crate) fn list<T: Setting>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let keys = page_of(all::<T>(ctx)?, call);
     keys_with_info(keys, |name| {
         Ok(load::<T>(ctx, name)?.map(|found| Json::from(found.show(true))))

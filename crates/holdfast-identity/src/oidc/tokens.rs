@@ -7,7 +7,7 @@ use super::template;
 use crate::input::{namespace_text, public, quoted, text};
 use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Guard, Identity, Method, Object, Refusal, Reply, Route,
+    Call, Field, FieldKind, Guard, Identity, Object, Refusal, Reply, Route, SysContext, SysMethod,
 };
 use holdfast_types::NamespaceId;
 use serde::{Deserialize, Serialize};
@@ -29,13 +29,13 @@ pub(crate) static ROUTES: &[Route] = &[
             FieldKind::Text,
             "Scheme, host and port of the tokens' issuer: an address that leads to all nodes. By default those of the request that created the first client or role.",
         )],
-        &[Method::read(read_config), Method::write(write_config)],
+        &[SysMethod::read(read_config), SysMethod::write(write_config)],
     ),
     Route::new(
         "oidc/role",
         "Lists the roles.",
         settings::LIST,
-        &[Method::list(settings::list::<Role>)],
+        &[SysMethod::list(settings::list::<Role>)],
     ),
     Route::new(
         "oidc/role/{name}",
@@ -56,9 +56,9 @@ pub(crate) static ROUTES: &[Route] = &[
             ),
         ],
         &[
-            Method::read(settings::read::<Role>),
-            Method::write(write_role),
-            Method::delete(settings::delete::<Role>),
+            SysMethod::read(settings::read::<Role>),
+            SysMethod::write(write_role),
+            SysMethod::delete(settings::delete::<Role>),
         ],
     )
     .vault_requires_create(settings::exists::<Role>)
@@ -67,7 +67,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "oidc/token/{name}",
         "Creates an identity token for the caller with the settings of a role.",
         &[NAME],
-        &[Method::generate(create)],
+        &[SysMethod::generate(create)],
     ),
     Route::new(
         "oidc/introspect",
@@ -76,20 +76,20 @@ pub(crate) static ROUTES: &[Route] = &[
             Field::new("token", FieldKind::Text, "The token."),
             public("client_id", FieldKind::Text, "The expected audience."),
         ],
-        &[Method::query(introspect)],
+        &[SysMethod::query(introspect)],
     ),
     Route::new(
         "oidc/.well-known/openid-configuration",
         "The OIDC discovery document for identity tokens.",
         &[],
-        &[Method::read(describe)],
+        &[SysMethod::read(describe)],
     )
     .guard(Guard::Open),
     Route::new(
         "oidc/.well-known/keys",
         "The public keys (JWKS) that verify identity tokens.",
         &[],
-        &[Method::read(keys)],
+        &[SysMethod::read(keys)],
     )
     .guard(Guard::Open),
 ];
@@ -147,11 +147,11 @@ impl Setting for Role {
     }
 }
 
-fn config_name(ctx: &mut Context<'_>) -> Name {
+fn config_name(ctx: &mut SysContext<'_>) -> Name {
     settings::names(ctx, "config")
 }
 
-fn read_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn read_config(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let name = config_name(ctx);
     let config = ctx.txn.load::<Config>(&name)?;
     let issuer = config.map(|config| config.issuer.clone());
@@ -162,7 +162,7 @@ fn read_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     })))
 }
 
-fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn write_config(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let Some(issuer) = issuer_field(call)? else {
         return Ok(Reply::none());
     };
@@ -178,7 +178,7 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 /// Stores the configured issuer, and the address that applies while that is empty.
 pub(super) fn set_issuer(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     issuer: String,
     address: String,
 ) -> Result<(), Refusal> {
@@ -212,7 +212,7 @@ pub(crate) fn is_origin(text: &str) -> bool {
 }
 
 /// The issuer's scheme, host and port. Empty if no operator has configured any client or role yet.
-pub(super) fn known_address(ctx: &mut Context<'_>) -> Result<String, Refusal> {
+pub(super) fn known_address(ctx: &mut SysContext<'_>) -> Result<String, Refusal> {
     let name = config_name(ctx);
     let config = ctx.txn.load::<Config>(&name)?;
     if let Some(config) = config.filter(|config| !config.issuer.is_empty()) {
@@ -224,7 +224,7 @@ pub(super) fn known_address(ctx: &mut Context<'_>) -> Result<String, Refusal> {
 }
 
 /// Scheme, host and port that a request was sent to.
-fn address(ctx: &Context<'_>) -> String {
+fn address(ctx: &SysContext<'_>) -> String {
     let header = |name| ctx.client.headers.get(name)?.to_str().ok();
     let scheme = header("x-forwarded-proto").filter(|scheme| *scheme == "https");
     let host = header("host").unwrap_or("127.0.0.1:8200");
@@ -238,7 +238,7 @@ fn address(ctx: &Context<'_>) -> String {
 
 /// Makes the address of an operator's request the default issuer, if there is none. So all nodes have the same one, and
 /// clients cannot choose it. Returns a warning.
-pub(crate) fn fix_address(ctx: &mut Context<'_>) -> Result<Option<String>, Refusal> {
+pub(crate) fn fix_address(ctx: &mut SysContext<'_>) -> Result<Option<String>, Refusal> {
     if !known_address(ctx)?.is_empty() {
         return Ok(None);
     }
@@ -253,7 +253,7 @@ pub(crate) fn fix_address(ctx: &mut Context<'_>) -> Result<Option<String>, Refus
 
 /// Refuses requests to a namespace in which no operator has configured a client or role. The open routes must not reveal that
 /// it exists.
-pub(crate) fn check_published(ctx: &mut Context<'_>) -> Result<(), Refusal> {
+pub(crate) fn check_published(ctx: &mut SysContext<'_>) -> Result<(), Refusal> {
     if ctx.namespace != NamespaceId::ROOT && known_address(ctx)?.is_empty() {
         return Err(Refusal::NotFound);
     }
@@ -261,7 +261,7 @@ pub(crate) fn check_published(ctx: &mut Context<'_>) -> Result<(), Refusal> {
 }
 
 /// The URL below which clients reach the identity routes.
-pub(crate) fn base_url(ctx: &mut Context<'_>) -> Result<String, Refusal> {
+pub(crate) fn base_url(ctx: &mut SysContext<'_>) -> Result<String, Refusal> {
     let known = known_address(ctx)?;
     let origin = Some(known).filter(|known| !known.is_empty());
     let origin = origin.unwrap_or_else(|| address(ctx));
@@ -269,11 +269,11 @@ pub(crate) fn base_url(ctx: &mut Context<'_>) -> Result<String, Refusal> {
 }
 
 /// The URL of the identity routes on a server.
-pub(crate) fn url_below(ctx: &Context<'_>, origin: &str) -> String {
+pub(crate) fn url_below(ctx: &SysContext<'_>, origin: &str) -> String {
     format!("{origin}/v1/{}{}oidc", ctx.namespace_path, ctx.mount.path)
 }
 
-pub(super) fn write_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn write_role(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
     let known = settings::load::<Role>(ctx, name)?;
     let mut role = match known {
@@ -317,14 +317,14 @@ pub(super) fn write_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Re
 }
 
 /// The caller's identity, if it belongs to this namespace.
-pub(crate) fn caller<'a>(ctx: &Context<'a>) -> Option<&'a Identity> {
+pub(crate) fn caller<'a>(ctx: &SysContext<'a>) -> Option<&'a Identity> {
     let caller = ctx
         .caller
         .filter(|caller| caller.home.id == ctx.namespace)?;
     caller.identity.as_deref()
 }
 
-fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn create(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let invalid = |text: &str| Refusal::Invalid(text.to_owned());
     let name = call.param("name");
     let role = settings::load::<Role>(ctx, name)?;
@@ -357,7 +357,7 @@ fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 /// The claims that all tokens have, for an audience and a time to live in seconds.
 pub(crate) fn claims(
-    ctx: &Context<'_>,
+    ctx: &SysContext<'_>,
     identity: &Identity,
     issuer: &str,
     (audience, ttl_s): (&str, u64),
@@ -374,7 +374,7 @@ pub(crate) fn claims(
     claims
 }
 
-fn introspect(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn introspect(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let names = settings::all::<NamedKey>(ctx)?;
     let token = text(call, "token").unwrap_or_default();
     let claims = verify_token(ctx, &names, ID_TOKEN, token)?;
@@ -394,7 +394,7 @@ fn introspect(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     }))
 }
 
-fn is_active(ctx: &mut Context<'_>, id: &str) -> Result<bool, Refusal> {
+fn is_active(ctx: &mut SysContext<'_>, id: &str) -> Result<bool, Refusal> {
     match crate::load(ctx.txn, ctx.namespace, id) {
         Ok(found) => Ok(found.is_some()),
         Err(Refusal::Denied) => Ok(false),
@@ -407,7 +407,7 @@ pub(crate) fn algorithms() -> Vec<&'static str> {
     Algorithm::ALL.iter().map(|(_, name)| *name).collect()
 }
 
-fn describe(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn describe(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     check_published(ctx)?;
     let issuer = base_url(ctx)?;
     Ok(Reply::bare(json!({
@@ -424,7 +424,7 @@ fn describe(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     })))
 }
 
-fn keys(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn keys(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     check_published(ctx)?;
     let names = settings::all::<NamedKey>(ctx)?;
     Ok(Reply::bare(public_keys(ctx, &names)?))

@@ -6,7 +6,7 @@
 
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_contract::{
-    Class as KindClass, Context, Kind, Kinds, Operation, Refusal, Route, mounts,
+    Class as KindClass, Kind, Kinds, Operation, Refusal, Route, SysContext, mounts,
 };
 use holdfast_types::{Class, MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
@@ -59,7 +59,7 @@ pub(crate) fn own_data_name(mount: MountId) -> Name {
 }
 
 /// Notes that a client has written to a migrated mount.
-pub(crate) fn note_write(ctx: &mut Context<'_>, operation: Operation) -> Result<(), TxnError> {
+pub(crate) fn note_write(ctx: &mut SysContext<'_>, operation: Operation) -> Result<(), TxnError> {
     let writes = matches!(operation, Operation::Write | Operation::Patch) && ctx.txn.has_writes();
     if !writes || ctx.mount.is_builtin() {
         return Ok(());
@@ -90,7 +90,7 @@ pub(crate) fn check(txn: &mut Txn, mount: MountId) -> Result<(), Refusal> {
 
 /// Refuses the first of several steps of a request that changes another system. Once it is committed, clients cannot
 /// read the credential until the change has ended.
-pub(crate) fn check_steps(ctx: &mut Context<'_>, route: &Route) -> Result<(), Refusal> {
+pub(crate) fn check_steps(ctx: &mut SysContext<'_>, route: &Route) -> Result<(), Refusal> {
     let changes = ctx.mount.kind(ctx.kinds).is_some_and(|kind| {
         kind.class == KindClass::Auth || has_accounts(kind) || route.pattern.starts_with(ROTATE)
     });

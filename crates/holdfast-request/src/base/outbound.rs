@@ -12,7 +12,7 @@ use holdfast_barrier::{Barrier, Name, Stored, Txn, TxnError};
 use holdfast_connectors::database::plugin::Plugins;
 use holdfast_connectors::outbound::{Asker, Trust};
 use holdfast_contract::{
-    Answered, BoxFuture, Context, Lease, Lookups, Operation, Purpose, Refusal, Route, Work,
+    Answered, BoxFuture, Lease, Lookups, Operation, Purpose, Refusal, Route, SysContext, Work,
     namespaces,
 };
 use holdfast_types::{Class, MountId, NamespaceId};
@@ -114,13 +114,13 @@ fn restricted_name(namespace: NamespaceId, mount: MountId) -> Name {
         .with("outbound restriction")
 }
 
-fn is_tenant_with_leases(ctx: &Context<'_>) -> bool {
+fn is_tenant_with_leases(ctx: &SysContext<'_>) -> bool {
     ctx.namespace != NamespaceId::ROOT
         && (ctx.mount.kind(ctx.kinds)).is_some_and(|kind| kind.leases.is_some())
 }
 
 /// Applies the defaults for tenants to all leases of a mount. A tenant of another server has chosen its settings.
-pub(crate) fn restrict(ctx: &mut Context<'_>) -> Result<(), TxnError> {
+pub(crate) fn restrict(ctx: &mut SysContext<'_>) -> Result<(), TxnError> {
     if !is_tenant_with_leases(ctx) {
         return Ok(());
     }
@@ -130,7 +130,7 @@ pub(crate) fn restrict(ctx: &mut Context<'_>) -> Result<(), TxnError> {
 
 /// Updates [`Restricted`] after a handler has succeeded.
 pub(crate) fn note(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     route: &Route,
     operation: Operation,
     issues_lease: bool,

@@ -5,7 +5,7 @@
 
 use super::migration;
 use holdfast_barrier::{Name, Txn, TxnError};
-use holdfast_contract::{Context, Identity, Login, Refusal, mounts, normal_name};
+use holdfast_contract::{Identity, Login, Refusal, SysContext, mounts, normal_name};
 use holdfast_types::CanonPath;
 use serde::{Deserialize, Serialize};
 
@@ -45,7 +45,7 @@ impl LastRun {
     /// `name` is that of the role or the user that a request is for.
     fn covers(
         &self,
-        ctx: &Context<'_>,
+        ctx: &SysContext<'_>,
         home: &str,
         identity: Option<&Identity>,
         name: &str,
@@ -70,7 +70,7 @@ impl LastRun {
 }
 
 /// Checks a request with a token of Vault, or of a user of one of its auth methods.
-pub(crate) fn check_request(ctx: &mut Context<'_>, path: &CanonPath) -> Result<(), Refusal> {
+pub(crate) fn check_request(ctx: &mut SysContext<'_>, path: &CanonPath) -> Result<(), Refusal> {
     let Some(caller) = ctx.caller else {
         return Ok(());
     };
@@ -99,7 +99,7 @@ pub(crate) fn check_request(ctx: &mut Context<'_>, path: &CanonPath) -> Result<(
 }
 
 pub(crate) fn check_login(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     login: &Login,
     identity: Option<&Identity>,
 ) -> Result<(), Refusal> {

@@ -5,7 +5,7 @@ use super::{Base, migration, outbound};
 use futures::TryFutureExt as _;
 use holdfast_barrier::{BeginError, CommitError, Committed, Contended, Freshness, Txn};
 use holdfast_contract::{
-    Client, Context, Lookups, MountEntry, Purpose, Refusal, Work, mounts, namespaces,
+    Client, Lookups, MountEntry, Purpose, Refusal, SysContext, Work, mounts, namespaces,
 };
 use holdfast_machine::{Priority, Role, StorageFault, Unavailable};
 use holdfast_types::{MountId, NamespaceId};
@@ -182,9 +182,9 @@ impl Base {
         lookups: &'a mut Lookups,
         namespace: NamespaceId,
         mount: &'a MountEntry,
-    ) -> Context<'a> {
+    ) -> SysContext<'a> {
         lookups.changes = true;
-        Context {
+        SysContext {
             txn,
             mount,
             namespace,

@@ -10,7 +10,7 @@ use crate::base::{Base, create_update};
 use holdfast_barrier::{FormatGate, HmacPurpose, Name, Stored, Txn, TxnError};
 use holdfast_connectors::outbound::Network;
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Fields, Guard, Method, Refusal, Reply, Route, mounts,
+    Call, Field, FieldKind, Fields, Guard, Refusal, Reply, Route, SysContext, SysMethod, mounts,
 };
 use holdfast_types::{Class, NamespaceId};
 use serde::{Deserialize, Serialize};
@@ -51,7 +51,7 @@ pub(crate) static ROUTES: &[Route] = &[Route::new(
         field(create_update::SETTING, FieldKind::Boolean, "Require the same one of `create` and `update` as Vault. `sys/migration` lists the policies that turning it on affects."),
         field("unset", FieldKind::TextList, "Names of settings to remove, so that each node's configuration file decides."),
     ],
-    &[Method::read(read), Method::write(write)],
+    &[SysMethod::read(read), SysMethod::write(write)],
 )
 .guard(Guard::Sudo)];
 
@@ -316,7 +316,7 @@ fn shown(settings: &ClusterSettings, display_name: &str, as_vault: bool) -> Repl
     Reply::json(shown)
 }
 
-fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn read(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let as_vault = create_update::is_as_vault(ctx.txn)?;
     Ok(shown(
@@ -326,7 +326,7 @@ fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     ))
 }
 
-fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     if !ctx.txn.supports(FormatGate::CLUSTER_SETTINGS)? {
         return Err(TxnError::NeedsUpgrade("cluster settings").into());

@@ -6,7 +6,7 @@ use holdfast_access::Capability::{Create, Update};
 use holdfast_access::{Acl, Capability, ControlGroup, Inputs, Missing};
 use holdfast_audit::PolicyResult;
 use holdfast_barrier::Barrier;
-use holdfast_contract::{Call, Context, Guard, Matched, Operation, Refusal};
+use holdfast_contract::{Call, Guard, Matched, Operation, Refusal, SysContext};
 use holdfast_types::CanonPath;
 
 const READ_PARAMETERS: &str = "allowed_parameters, denied_parameters or required_parameters of the policy's rule for this path do not allow the query of this read";
@@ -17,7 +17,7 @@ const NEEDS_UPDATE: &str = "every write to this path needs `update`; whether the
 /// the approvals that the request needs, and fills in `audited`.
 pub(super) fn authorize(
     barrier: &Barrier,
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     acl: &Acl,
     matched: &Matched,
     call: &Call,

@@ -11,8 +11,8 @@ use holdfast_access::{Acl, TokenRecord, acl_of_caller};
 use holdfast_audit::{PolicyResult, Settings};
 use holdfast_barrier::{Freshness, Txn};
 use holdfast_contract::{
-    Call, Caller, Class, Context, Effect, Fields, Guard, Kind, Lookups, Matched, MountEntry,
-    Namespace, NodeAction, Operation, Refusal, Reply, Route, Run, SharedStep, Subscription, Work,
+    Call, Caller, Class, Effect, Fields, Guard, Kind, Lookups, Matched, MountEntry, Namespace,
+    NodeAction, Operation, Refusal, Reply, Route, Run, SharedStep, Subscription, SysContext, Work,
     mounts, namespaces, route_call,
 };
 use holdfast_lease::LeaseId;
@@ -331,7 +331,7 @@ impl Evaluation<'_, '_> {
         let acl = self.rights(caller, matched.route.guard)?;
         let acl = acl.with_names(&matched.names(&mount.path));
         let (base, seen) = (&self.core.base, &mut *self.seen);
-        let mut ctx = Context {
+        let mut ctx = SysContext {
             txn: self.txn,
             mount,
             namespace: seen.namespace.id,

@@ -16,8 +16,8 @@ use crate::features::{
 use holdfast_access::{Acl, ControlGroup, tokens};
 use holdfast_barrier::{Txn, Unseal};
 use holdfast_contract::{
-    Call, Context, FollowUp, Guard, Kind, Matched, Operation, Progress, Refusal, Reply, Route,
-    SecretRead, mounts,
+    Call, FollowUp, Guard, Kind, Matched, Operation, Progress, Refusal, Reply, Route, SecretRead,
+    SysContext, mounts,
 };
 use holdfast_identity::Codes;
 use holdfast_types::{CanonPath, NamespaceId};
@@ -51,7 +51,7 @@ pub(super) fn routes(
 /// Refuses a client that a migration has suspended, and holds back a request that needs approvals.
 /// The reply then contains its wrapping token.
 pub(super) fn after_authorization(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     seen: &Seen<'_>,
     matched: &Matched,
     call: &Call,
@@ -64,7 +64,7 @@ pub(super) fn after_authorization(
 /// Completes a handler's reply in its transaction: filters listings, issues tokens and leases, and
 /// wraps the response.
 pub(super) fn after_handler(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     seen: &Seen<'_>,
     acl: &Acl,
     route: &Route,
@@ -121,7 +121,7 @@ pub(super) fn after_handler(
 
 /// Does what a handler's reply asks for, as far as it belongs to the same transaction.
 fn follow_up(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     path: &CanonPath,
     call: &Call,
     reply: &mut Reply,
@@ -159,7 +159,7 @@ fn follow_up(
 
 /// The secrets that a reply gives to the caller, for anomaly detection.
 fn accesses(
-    ctx: &Context<'_>,
+    ctx: &SysContext<'_>,
     seen: &Seen<'_>,
     call: &Call,
     reply: &Reply,

@@ -1,7 +1,9 @@
 //! `sys/config/cors`: the origins whose web pages may call the API. The listener enforces it.
 
 use holdfast_barrier::{FormatGate, Name, Stored, Txn, TxnError};
-use holdfast_contract::{Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route};
+use holdfast_contract::{
+    Call, Field, FieldKind, Guard, Refusal, Reply, Route, SysContext, SysMethod,
+};
 use holdfast_types::{Class, NamespaceId};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -47,9 +49,9 @@ pub(crate) static ROUTES: &[Route] = &[Route::new(
         ),
     ],
     &[
-        Method::read(read),
-        Method::write(write),
-        Method::delete(delete),
+        SysMethod::read(read),
+        SysMethod::write(write),
+        SysMethod::delete(delete),
     ],
 )
 .guard(Guard::Sudo)];
@@ -90,7 +92,7 @@ fn name() -> Name {
     Name::new(NamespaceId::ROOT, Class::Config).with("cors")
 }
 
-fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn read(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     Ok(Reply::doubled(match Cors::load(ctx.txn)? {
         Some(cors) => json!({
@@ -116,7 +118,7 @@ fn list(call: &Call, field: &str, is_valid: fn(char) -> bool) -> Result<Vec<Stri
     Ok(given)
 }
 
-fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let origins = list(call, "allowed_origins", |c| c.is_ascii_graphic())?;
     let mut headers = list(call, "allowed_headers", |c| {
@@ -139,7 +141,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(Reply::none())
 }
 
-fn delete(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn delete(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     ctx.txn.delete(&name())?;
     Ok(Reply::none())

@@ -6,9 +6,9 @@
 use super::visible;
 use holdfast_access::Acl;
 use holdfast_contract::{
-    Body, Call, Class, Context, DiagnoseAction, Effect, Field, FieldKind, Guard, Method,
-    NodeAction, Object, Operation, Place, Refusal, Reply, Rewrite, Route, Run, Sensitivity,
-    Support,
+    Body, Call, Class, DiagnoseAction, Effect, Field, FieldKind, Guard, Method, NodeAction, Object,
+    Operation, Place, Refusal, Reply, Rewrite, Route, Run, Sensitivity, Support, SysContext,
+    SysMethod,
 };
 use serde_json::{Value as Json, json};
 
@@ -17,7 +17,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "internal/ui/types",
         "Lists the types of secrets engines and auth methods, for the web UI. The response can change between releases.",
         &[],
-        &[Method::read(types)],
+        &[SysMethod::read(types)],
     )
     .guard(Guard::AnyToken),
     Route::new(
@@ -28,7 +28,7 @@ pub(crate) static ROUTES: &[Route] = &[
                 .in_path()
                 .public(),
         ],
-        &[Method::read(routes)],
+        &[SysMethod::read(routes)],
     )
     .guard(Guard::AnyToken),
 ];
@@ -68,7 +68,7 @@ const COMMON: [&str; 27] = [
     "username",
 ];
 
-fn types(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn types(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let (mut secret, mut auth) = (Object::new(), Object::new());
     for kind in ctx.kinds.iter() {
         let name = match kind.version {
@@ -84,7 +84,7 @@ fn types(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     Ok(Reply::json(json!({ "secret": secret, "auth": auth })))
 }
 
-fn routes(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn routes(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (entry, path, acl) = visible::find(ctx, call)?;
     let kind = entry.kind(ctx.kinds);
     let kind = kind.ok_or(Refusal::Internal("unknown mount kind"))?;

@@ -8,7 +8,7 @@ use holdfast_access::PolicyName;
 use holdfast_access::policies;
 use holdfast_barrier::{Name, ScanGuard};
 use holdfast_contract::{
-    Call, Context, Field, Fields, Import, MountEntry, Object, Operation, Refusal, Route, Run,
+    Call, Field, Fields, MountEntry, Object, Operation, Refusal, Route, Run, SysContext, SysImport,
     decode, described, join, mounts, route_call,
 };
 use holdfast_types::{CanonPath, Class, rfc3339};
@@ -23,20 +23,20 @@ const CORS: &str = "config/cors";
 const QUOTAS: &str = "quotas/config";
 const AUDITED_HEADERS: &str = "config/auditing/request-headers/";
 
-pub(crate) static IMPORTS: &[Import] = &[
-    Import {
+pub(crate) static IMPORTS: &[SysImport] = &[
+    SysImport {
         name: "mount",
         state: mount_state,
         put: put_mount,
         remove: remove_mount,
     },
-    Import {
+    SysImport {
         name: "policy",
         state: policy_state,
         put: put_policy,
         remove: remove_policy,
     },
-    Import {
+    SysImport {
         name: "setting",
         state: setting_state,
         put: put_setting,
@@ -93,7 +93,7 @@ fn fields(
 
 /// Runs a route of `sys/`, so that an import is validated like a request. Returns the data of the response.
 fn run(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     operation: Operation,
     path: &str,
     body: Object,
@@ -111,7 +111,7 @@ fn run(
     Ok(handler(ctx, &call)?.data.map_or(Json::Null, Json::Object))
 }
 
-fn is_empty(ctx: &mut Context<'_>, entry: &MountEntry) -> Result<bool, Refusal> {
+fn is_empty(ctx: &mut SysContext<'_>, entry: &MountEntry) -> Result<bool, Refusal> {
     let root = Name::new(ctx.namespace, Class::Engine).with(entry.id.to_string());
     Ok(entry.kind == "kv"
         && !ctx.txn.has_at_least(
@@ -122,7 +122,7 @@ fn is_empty(ctx: &mut Context<'_>, entry: &MountEntry) -> Result<bool, Refusal> 
 }
 
 /// A mount with the identity of another one, and default settings.
-fn untuned(ctx: &Context<'_>, entry: &MountEntry) -> Result<MountEntry, Refusal> {
+fn untuned(ctx: &SysContext<'_>, entry: &MountEntry) -> Result<MountEntry, Refusal> {
     let kind = entry.kind(ctx.kinds);
     let kind = kind.ok_or(Refusal::Internal("unknown mount kind"))?;
     Ok(MountEntry {
@@ -137,7 +137,7 @@ fn untuned(ctx: &Context<'_>, entry: &MountEntry) -> Result<MountEntry, Refusal>
     })
 }
 
-fn mount_state(ctx: &mut Context<'_>, key: &str) -> Result<Option<Json>, Refusal> {
+fn mount_state(ctx: &mut SysContext<'_>, key: &str) -> Result<Option<Json>, Refusal> {
     let Some(entry) = mounts::at(ctx.txn, ctx.namespace, key)? else {
         return Ok(None);
     };
@@ -153,7 +153,7 @@ fn mount_state(ctx: &mut Context<'_>, key: &str) -> Result<Option<Json>, Refusal
     Ok(Some(state))
 }
 
-fn check_accessor(ctx: &mut Context<'_>, path: &str, accessor: &str) -> Result<(), Refusal> {
+fn check_accessor(ctx: &mut SysContext<'_>, path: &str, accessor: &str) -> Result<(), Refusal> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
     if !(1..=ACCESSOR_BYTES_MAX).contains(&accessor.len()) || !accessor.bytes().all(is_plain) {
         let text = format!("must have 1 to {ACCESSOR_BYTES_MAX} letters, digits, - and _");
@@ -182,7 +182,7 @@ fn check_accessor(ctx: &mut Context<'_>, path: &str, accessor: &str) -> Result<(
     Ok(())
 }
 
-fn put_mount(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
+fn put_mount(ctx: &mut SysContext<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
     let mount: Mount = described(data)?;
     let path = canon(key.trim_end_matches('/'))?;
     let path = path.as_str();
@@ -243,7 +243,7 @@ fn put_mount(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusa
     )?)
 }
 
-fn replace(ctx: &mut Context<'_>, old: &MountEntry, new: &MountEntry) -> Result<(), Refusal> {
+fn replace(ctx: &mut SysContext<'_>, old: &MountEntry, new: &MountEntry) -> Result<(), Refusal> {
     // Its users would log in as new entities: not disabled, without their groups, and without MFA.
     if old.accessor != new.accessor
         && holdfast_identity::has_aliases(ctx.txn, ctx.namespace, &old.accessor)?
@@ -258,7 +258,7 @@ fn replace(ctx: &mut Context<'_>, old: &MountEntry, new: &MountEntry) -> Result<
 
 /// The leader revokes the leases and deletes the data. It must not find the aliases: if the source has moved the mount,
 /// the accessor comes back at another path, and otherwise the migration removes them.
-fn remove_mount(ctx: &mut Context<'_>, key: &str) -> Result<(), Refusal> {
+fn remove_mount(ctx: &mut SysContext<'_>, key: &str) -> Result<(), Refusal> {
     match mounts::at(ctx.txn, ctx.namespace, key)? {
         Some(entry) if !entry.is_builtin() => {
             mounts::unmark_imported(ctx.txn, ctx.namespace, &entry.accessor)?;
@@ -276,7 +276,7 @@ fn policy_name(key: &str) -> Result<PolicyName, Refusal> {
     PolicyName::parse(key).map_err(|why| Refusal::field("key", &why.to_string()))
 }
 
-fn policy_state(ctx: &mut Context<'_>, key: &str) -> Result<Option<Json>, Refusal> {
+fn policy_state(ctx: &mut SysContext<'_>, key: &str) -> Result<Option<Json>, Refusal> {
     let name = policy_name(key)?;
     let stored = policies::load(ctx.txn, ctx.namespace, &name)?;
     let written = stored.filter(|stored| !name.is_built_in() || stored.version > 1);
@@ -285,7 +285,7 @@ fn policy_state(ctx: &mut Context<'_>, key: &str) -> Result<Option<Json>, Refusa
     Ok(written.map(|stored| json!([stored.text, stored.ends_ms, stored.cas_required])))
 }
 
-fn put_policy(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
+fn put_policy(ctx: &mut SysContext<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
     let (name, policy) = (policy_name(key)?, described::<Policy>(data)?);
     if policy.stand_in {
         let stand_in = policies::PolicyVersion {
@@ -312,7 +312,7 @@ fn put_policy(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refus
 }
 
 /// A built-in policy gets its initial text.
-fn remove_policy(ctx: &mut Context<'_>, key: &str) -> Result<(), Refusal> {
+fn remove_policy(ctx: &mut SysContext<'_>, key: &str) -> Result<(), Refusal> {
     let name = policy_name(key)?;
     policies::delete(ctx.txn, ctx.namespace, &name)?;
     if name.is_default() {
@@ -332,7 +332,7 @@ fn check_setting(key: &str) -> Result<(), Refusal> {
     ))
 }
 
-fn setting_state(ctx: &mut Context<'_>, key: &str) -> Result<Option<Json>, Refusal> {
+fn setting_state(ctx: &mut SysContext<'_>, key: &str) -> Result<Option<Json>, Refusal> {
     check_setting(key)?;
     let state = match run(ctx, Operation::Read, key, Object::new()) {
         Err(Refusal::Invalid(_)) if key.starts_with(AUDITED_HEADERS) => return Ok(None),
@@ -355,12 +355,12 @@ fn setting_state(ctx: &mut Context<'_>, key: &str) -> Result<Option<Json>, Refus
     Ok((!is_initial).then_some(state))
 }
 
-fn put_setting(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
+fn put_setting(ctx: &mut SysContext<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
     check_setting(key)?;
     run(ctx, Operation::Write, key, described(data)?).map(drop)
 }
 
-fn remove_setting(ctx: &mut Context<'_>, key: &str) -> Result<(), Refusal> {
+fn remove_setting(ctx: &mut SysContext<'_>, key: &str) -> Result<(), Refusal> {
     check_setting(key)?;
     let operation = if key == QUOTAS {
         Operation::Write

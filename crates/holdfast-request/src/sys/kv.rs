@@ -5,7 +5,8 @@ use crate::base::migration;
 use crate::cluster::snapshots::loaded;
 use holdfast_access::{Capability, Rule, acl_of_caller};
 use holdfast_contract::{
-    AUTHORIZATION, Call, Context, Field, FieldKind, Guard, Method, Object, Refusal, Reply, Route,
+    AUTHORIZATION, Call, Field, FieldKind, Guard, Object, Refusal, Reply, Route, SysContext,
+    SysMethod,
 };
 use holdfast_host::{KvRestore, KvTransfer};
 use holdfast_types::CanonPath;
@@ -44,14 +45,14 @@ pub(crate) static ROUTES: &[Route] = &[
         "kv/move",
         "Moves a KV secret with its versions and metadata. The caller must be allowed to read and erase the source, and to create the destination.",
         &FIELDS,
-        &[Method::write(|ctx, call| transfer(ctx, call, true))],
+        &[SysMethod::write(|ctx, call| transfer(ctx, call, true))],
     )
     .guard(Guard::AnyToken),
     Route::new(
         "kv/copy",
         "Copies a KV secret with its versions and metadata. The caller must be allowed to read the source, and to create the destination.",
         &FIELDS,
-        &[Method::write(|ctx, call| transfer(ctx, call, false))],
+        &[SysMethod::write(|ctx, call| transfer(ctx, call, false))],
     )
     .guard(Guard::AnyToken),
     Route::new(
@@ -62,7 +63,7 @@ pub(crate) static ROUTES: &[Route] = &[
             Field::new("read_snapshot_id", FieldKind::Text, "ID of a snapshot that this node has loaded.").public().in_query(),
             FIELDS[3],
         ],
-        &[Method::write(restore)],
+        &[SysMethod::write(restore)],
     )
     .guard(Guard::AnyToken),
 ];
@@ -98,7 +99,7 @@ pub(crate) fn check_query(
     Ok(())
 }
 
-fn transfer(ctx: &mut Context<'_>, call: &Call, moves: bool) -> Result<Reply, Refusal> {
+fn transfer(ctx: &mut SysContext<'_>, call: &Call, moves: bool) -> Result<Reply, Refusal> {
     check_route(ctx, call)?;
     // A misspelled `dry_run` must not move anything, and the audit record of a large body has no paths.
     if !call.fields.payload().is_empty() {
@@ -120,7 +121,7 @@ fn transfer(ctx: &mut Context<'_>, call: &Call, moves: bool) -> Result<Reply, Re
     Ok(reply)
 }
 
-fn restore(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn restore(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let snapshot = loaded::restore_source(ctx).lock().take();
     check_route(ctx, call)?;
     if !call.fields.payload().is_empty() {
@@ -144,7 +145,7 @@ fn restore(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 /// The route needs no rule, so the pipeline applies none. A rule that denies or restricts it must not be ignored.
-fn check_route(ctx: &mut Context<'_>, call: &Call) -> Result<(), Refusal> {
+fn check_route(ctx: &mut SysContext<'_>, call: &Call) -> Result<(), Refusal> {
     let caller = ctx.caller.ok_or(Refusal::Denied)?;
     let acl = acl_of_caller(ctx.txn, caller, ctx.namespace_path)?;
     let path = CanonPath::parse(&format!("{}{}", ctx.mount.path, call.path.as_str()));

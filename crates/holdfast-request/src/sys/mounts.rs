@@ -6,8 +6,8 @@ use crate::background::removal;
 use crate::features::leases::routes::REVOKED_AT_ONCE;
 use holdfast_access::{Capability, Inputs, acl_of_caller};
 use holdfast_contract::{
-    Call, Class, Context, Field, FieldKind, Fields, FollowUp, Guard, Kind, Method, MountEntry,
-    Object, Operation, Refusal, Reply, Route, Value, join, mounts,
+    Call, Class, Field, FieldKind, Fields, FollowUp, Guard, Kind, MountEntry, Object, Operation,
+    Refusal, Reply, Route, SysContext, SysMethod, Value, join, mounts,
 };
 use holdfast_lease::leases;
 use holdfast_types::CanonPath;
@@ -41,22 +41,22 @@ pub(crate) static ROUTES: &[Route] = &[
         "mounts",
         "Lists the secrets engines with their settings.",
         &[],
-        &[Method::read(list_secrets)],
+        &[SysMethod::read(list_secrets)],
     ),
     Route::new(
         "auth",
         "Lists the auth methods with their settings.",
         &[],
-        &[Method::read(list_auth)],
+        &[SysMethod::read(list_auth)],
     ),
     Route::new(
         "mounts/{path*}",
         "Enables, reads and disables a secrets engine. With `/tune` at the end, reads and tunes its settings. Below `auth/`, also reads and tunes auth methods, without `sudo`.",
         &FIELDS,
         &[
-            Method::read(read),
-            Method::write(write),
-            Method::delete(disable),
+            SysMethod::read(read),
+            SysMethod::write(write),
+            SysMethod::delete(disable),
         ],
     ),
     Route::new(
@@ -64,9 +64,9 @@ pub(crate) static ROUTES: &[Route] = &[
         "Enables, reads and disables an auth method. With `/tune` at the end, reads and tunes its settings.",
         &FIELDS,
         &[
-            Method::read(read),
-            Method::write(write),
-            Method::delete(disable),
+            SysMethod::read(read),
+            SysMethod::write(write),
+            SysMethod::delete(disable),
         ],
     )
     .guard(Guard::Sudo),
@@ -125,7 +125,7 @@ pub(super) fn shown_with_kind(entry: &MountEntry) -> Json {
     mount
 }
 
-fn list_secrets(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn list_secrets(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let all = mounts::all(ctx.txn, ctx.namespace)?;
     let secrets = all.iter().filter(|entry| !entry.is_auth());
     let shown: Object = secrets
@@ -134,7 +134,7 @@ fn list_secrets(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     Ok(Reply::doubled(Json::Object(shown)))
 }
 
-fn list_auth(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn list_auth(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let all = mounts::all(ctx.txn, ctx.namespace)?;
     let below = |entry: &Arc<MountEntry>| {
         let path = entry.path.strip_prefix("auth/")?.to_owned();
@@ -145,7 +145,7 @@ fn list_auth(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 }
 
 /// The mount path in a call, and whether the call is about the mount's settings (`…/tune`).
-fn target(ctx: &Context<'_>, call: &Call) -> Result<(String, bool), Refusal> {
+fn target(ctx: &SysContext<'_>, call: &Call) -> Result<(String, bool), Refusal> {
     let path = call.param("path");
     let (path, tune) = path
         .strip_suffix("/tune")
@@ -173,7 +173,7 @@ fn is_auth(call: &Call) -> bool {
 }
 
 /// The error has Vault's words too: Terraform takes them to mean that it must create the mount.
-fn existing(ctx: &mut Context<'_>, call: &Call) -> Result<Arc<MountEntry>, Refusal> {
+fn existing(ctx: &mut SysContext<'_>, call: &Call) -> Result<Arc<MountEntry>, Refusal> {
     let (path, tune) = target(ctx, call)?;
     mounts::at(ctx.txn, ctx.namespace, &path)?.ok_or_else(|| {
         let text = match (tune, call.operation) {
@@ -186,7 +186,7 @@ fn existing(ctx: &mut Context<'_>, call: &Call) -> Result<Arc<MountEntry>, Refus
     })
 }
 
-fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (_, tune) = target(ctx, call)?;
     let entry = existing(ctx, call)?;
     if !tune {
@@ -218,7 +218,7 @@ fn options(entry: &MountEntry) -> Json {
         .collect()
 }
 
-fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (path, tune) = target(ctx, call)?;
     if tune {
         tune_mount(ctx, call)
@@ -259,7 +259,7 @@ fn written_type(call: &Call) -> Result<&str, Refusal> {
 }
 
 /// Parameter constraints on `type` also apply to a type that another field gives.
-fn check_type(ctx: &mut Context<'_>, call: &Call, written: &str) -> Result<(), Refusal> {
+fn check_type(ctx: &mut SysContext<'_>, call: &Call, written: &str) -> Result<(), Refusal> {
     if call.fields.text("type") == Some(written) {
         return Ok(());
     }
@@ -279,7 +279,7 @@ fn check_type(ctx: &mut Context<'_>, call: &Call, written: &str) -> Result<(), R
     decision.allowed.then_some(()).ok_or(Refusal::Denied)
 }
 
-fn enable(ctx: &mut Context<'_>, call: &Call, path: &str) -> Result<Reply, Refusal> {
+fn enable(ctx: &mut SysContext<'_>, call: &Call, path: &str) -> Result<Reply, Refusal> {
     check_path("path", path)?;
     let written = written_type(call)?;
     check_type(ctx, call, written)?;
@@ -303,7 +303,7 @@ fn enable(ctx: &mut Context<'_>, call: &Call, path: &str) -> Result<Reply, Refus
 
 /// A mount with default settings that is not stored yet. `written` is its type as clients name it.
 pub(super) fn new_entry(
-    ctx: &Context<'_>,
+    ctx: &SysContext<'_>,
     path: &str,
     written: &str,
     mut options: Vec<(String, String)>,
@@ -344,7 +344,11 @@ pub(super) fn new_entry(
 }
 
 /// Writes what a new mount needs besides its entry.
-pub(super) fn start(ctx: &mut Context<'_>, entry: &MountEntry, kind: &Kind) -> Result<(), Refusal> {
+pub(super) fn start(
+    ctx: &mut SysContext<'_>,
+    entry: &MountEntry,
+    kind: &Kind,
+) -> Result<(), Refusal> {
     jobs::add(ctx.txn, ctx.namespace, entry.id, kind)?;
     if let Some(gate) = kind.format
         && !ctx.txn.supports(gate)?
@@ -360,7 +364,7 @@ pub(super) fn start(ctx: &mut Context<'_>, entry: &MountEntry, kind: &Kind) -> R
 /// Changes the version of a mount, which is possible only from KV 1 to KV 2. No data is copied:
 /// version 2 reads the records of version 1. Returns a warning if the version changed.
 pub(super) fn change_version(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     entry: &mut MountEntry,
     version: &str,
 ) -> Result<Option<String>, Refusal> {
@@ -384,7 +388,7 @@ pub(super) fn change_version(
     )))
 }
 
-fn tune_mount(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn tune_mount(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut entry = (*existing(ctx, call)?).clone();
     let requested = call.fields.text_map("options").unwrap_or_default();
     check_options(requested)?;
@@ -415,7 +419,7 @@ fn tune_mount(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     })
 }
 
-fn disable(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn disable(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (path, tune) = target(ctx, call)?;
     if tune || call.param("path").is_empty() {
         return Err(Refusal::Unsupported);

@@ -6,8 +6,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_barrier::{HmacPurpose, ScanGuard};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Guard, Method, Namespace, Operation, Refusal, Reply, Route,
-    mounts, namespaces,
+    Call, Field, FieldKind, Guard, Namespace, Operation, Refusal, Reply, Route, SysContext,
+    SysMethod, mounts, namespaces,
 };
 use holdfast_types::NamespaceId;
 use serde_json::{Map, Value as Json, json};
@@ -41,29 +41,29 @@ pub(crate) static ROUTES: &[Route] = &[
         "namespaces/api-lock/lock/{path*}",
         "Locks a namespace: it and its descendants reject requests.",
         &[PATH],
-        &[Method::write(lock)],
+        &[SysMethod::write(lock)],
     ),
     Route::new(
         "namespaces/api-lock/unlock/{path*}",
         "Unlocks a namespace.",
         &[PATH, UNLOCK_KEY],
-        &[Method::write(unlock)],
+        &[SysMethod::write(unlock)],
     ),
     Route::new(
         "namespaces",
         "Lists the child namespaces.",
         &[],
-        &[Method::list(list)],
+        &[SysMethod::list(list)],
     ),
     Route::new(
         "namespaces/{path*}",
         "Creates, reads, updates and deletes a namespace.",
         FIELDS,
         &[
-            Method::read(read),
-            Method::write(write),
-            Method::patch(write),
-            Method::delete(delete),
+            SysMethod::read(read),
+            SysMethod::write(write),
+            SysMethod::patch(write),
+            SysMethod::delete(delete),
         ],
     )
     .vault_requires_update()
@@ -72,16 +72,16 @@ pub(crate) static ROUTES: &[Route] = &[
         "internal/ui/namespaces",
         "Lists the child namespaces in which the caller has permissions.",
         &[],
-        &[Method::read(list_names), Method::list(list_names)],
+        &[SysMethod::read(list_names), SysMethod::list(list_names)],
     )
     .guard(Guard::AnyToken),
 ];
 
-fn full_path(ctx: &Context<'_>, call: &Call) -> String {
+fn full_path(ctx: &SysContext<'_>, call: &Call) -> String {
     format!("{}{}", ctx.namespace_path, call.param("path"))
 }
 
-fn target(ctx: &mut Context<'_>, call: &Call) -> Result<Option<Arc<Namespace>>, Refusal> {
+fn target(ctx: &mut SysContext<'_>, call: &Call) -> Result<Option<Arc<Namespace>>, Refusal> {
     if call.param("path").is_empty() {
         return Err(Refusal::field("path", "is required"));
     }
@@ -89,11 +89,11 @@ fn target(ctx: &mut Context<'_>, call: &Call) -> Result<Option<Arc<Namespace>>, 
     Ok(namespaces::at(ctx.txn, &path)?)
 }
 
-fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
+fn exists(ctx: &mut SysContext<'_>, call: &Call) -> Result<bool, Refusal> {
     Ok(target(ctx, call)?.is_some())
 }
 
-fn shown(ctx: &Context<'_>, namespace: &Namespace) -> Json {
+fn shown(ctx: &SysContext<'_>, namespace: &Namespace) -> Json {
     let metadata = namespace.custom_metadata.iter();
     let metadata: Map<String, Json> = metadata
         .map(|(key, value)| (key.clone(), value.as_str().into()))
@@ -111,12 +111,12 @@ fn short_id(namespace: &Namespace) -> String {
     namespace.id.to_string().chars().take(8).collect()
 }
 
-fn names(ctx: &mut Context<'_>) -> Result<Vec<String>, Refusal> {
+fn names(ctx: &mut SysContext<'_>) -> Result<Vec<String>, Refusal> {
     let found = namespaces::children(ctx.txn, ctx.namespace_path, ScanGuard::PointInTime)?;
     Ok(found.into_iter().map(|name| format!("{name}/")).collect())
 }
 
-fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let keys = names(ctx)?;
     let mut info = Map::new();
     for key in &keys {
@@ -131,7 +131,7 @@ fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     Ok(reply)
 }
 
-fn list_names(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn list_names(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let caller = ctx.caller.ok_or(Refusal::Denied)?;
     let acl = holdfast_access::acl_of_caller(ctx.txn, caller, ctx.namespace_path)?;
     let mut names = names(ctx)?;
@@ -139,12 +139,12 @@ fn list_names(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     Reply::keys(names)
 }
 
-fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let found = target(ctx, call)?.ok_or(Refusal::NotFound)?;
     Ok(Reply::json(shown(ctx, &found)))
 }
 
-fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let known = target(ctx, call)?;
     let patches = call.operation == Operation::Patch;
     if patches && known.is_none() {
@@ -184,7 +184,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn create(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     call: &Call,
     metadata: Vec<(String, String)>,
 ) -> Result<Namespace, Refusal> {
@@ -216,7 +216,7 @@ fn create(
 
 /// Makes the creation of a child conflict with the parent's deletion. Only the first
 /// child writes a common row. Later ones assert a sibling, which prevents the deletion, so they do not conflict with each other.
-fn guard_parent(ctx: &mut Context<'_>) -> Result<(), Refusal> {
+fn guard_parent(ctx: &mut SysContext<'_>) -> Result<(), Refusal> {
     if ctx.namespace != NamespaceId::ROOT {
         match names(ctx)?.first() {
             Some(sibling) => drop(namespaces::at(
@@ -229,7 +229,7 @@ fn guard_parent(ctx: &mut Context<'_>) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn delete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let Some(namespace) = target(ctx, call)? else {
         return Ok(Reply::none());
     };
@@ -248,7 +248,7 @@ fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(reply)
 }
 
-fn locked_target(ctx: &mut Context<'_>, call: &Call) -> Result<Arc<Namespace>, Refusal> {
+fn locked_target(ctx: &mut SysContext<'_>, call: &Call) -> Result<Arc<Namespace>, Refusal> {
     let path = full_path(ctx, call);
     if path.is_empty() {
         let text = "is required: the root namespace cannot be locked";
@@ -258,14 +258,14 @@ fn locked_target(ctx: &mut Context<'_>, call: &Call) -> Result<Arc<Namespace>, R
 }
 
 /// The stored form of an unlock key.
-fn lock_hash(ctx: &Context<'_>, key: &str) -> String {
+fn lock_hash(ctx: &SysContext<'_>, key: &str) -> String {
     URL_SAFE_NO_PAD.encode(
         ctx.txn
             .hmac(HmacPurpose::NAMESPACE_UNLOCK, &[key.as_bytes()]),
     )
 }
 
-fn lock(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn lock(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let namespace = locked_target(ctx, call)?;
     let home = ctx.caller.ok_or(Refusal::Denied)?.home.path.as_str();
     // A caller from further up takes the lock over. Otherwise a tenant could lock first and keep the key.
@@ -283,7 +283,7 @@ fn lock(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 /// Refuses a caller whose namespace is below the one from which this namespace was locked.
-fn check_locker(ctx: &mut Context<'_>, namespace: &Namespace) -> Result<(), Refusal> {
+fn check_locker(ctx: &mut SysContext<'_>, namespace: &Namespace) -> Result<(), Refusal> {
     let home = ctx.caller.ok_or(Refusal::Denied)?.home.path.as_str();
     let from = namespaces::locked_from(ctx.txn, namespace)?;
     if from.is_none_or(|from| from.starts_with(home))
@@ -297,7 +297,7 @@ fn check_locker(ctx: &mut Context<'_>, namespace: &Namespace) -> Result<(), Refu
     )))
 }
 
-fn unlock(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn unlock(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let namespace = locked_target(ctx, call)?;
     let key = call.fields.text("unlock_key").unwrap_or_default();
     let caller = ctx.caller.ok_or(Refusal::Denied)?;

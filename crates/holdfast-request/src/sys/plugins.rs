@@ -2,7 +2,7 @@
 
 use super::mounts::{OPENLDAP, PLUGIN_VERSION};
 use holdfast_contract::{
-    Call, Class, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route, mounts,
+    Call, Class, Field, FieldKind, Guard, Refusal, Reply, Route, SysContext, SysMethod, mounts,
 };
 use holdfast_host::plugin_catalog::{self, Program};
 use holdfast_types::uuid_v4;
@@ -70,13 +70,13 @@ pub(crate) static ROUTES: &[Route] = &[
         "plugins/catalog",
         "Lists the secrets engines, auth methods and database plugins.",
         &[],
-        &[Method::read(catalog)],
+        &[SysMethod::read(catalog)],
     ),
     Route::new(
         "plugins/catalog/{type}",
         "Lists the plugins of a type, except those that are registered with a version.",
         &[TYPE],
-        &[Method::list(list)],
+        &[SysMethod::list(list)],
     )
     .guard(Guard::Sudo),
     Route::new(
@@ -84,9 +84,9 @@ pub(crate) static ROUTES: &[Route] = &[
         "A plugin. Only database plugins can be registered, in the root namespace. Deleting a built-in plugin changes nothing.",
         &REGISTRATION,
         &[
-            Method::read(read),
-            Method::write(register),
-            Method::delete(deregister),
+            SysMethod::read(read),
+            SysMethod::write(register),
+            SysMethod::delete(deregister),
         ],
     )
     .guard(Guard::Sudo),
@@ -98,18 +98,18 @@ pub(crate) static ROUTES: &[Route] = &[
             field("mounts", FieldKind::TextList, "Paths of the mounts."),
             SCOPE,
         ],
-        &[Method::write(reload_backend)],
+        &[SysMethod::write(reload_backend)],
     ),
     Route::new(
         "plugins/reload/{type}/{name}",
         "Restarts an external plugin on all nodes, if it starts on this one. For a built-in plugin, only checks that it exists.",
         &[TYPE, NAME, SCOPE],
-        &[Method::write(reload_plugin)],
+        &[SysMethod::write(reload_plugin)],
     ),
 ];
 
 /// The names of the built-in plugins of a type, sorted.
-fn names(ctx: &Context<'_>, of: &str) -> BTreeSet<&'static str> {
+fn names(ctx: &SysContext<'_>, of: &str) -> BTreeSet<&'static str> {
     let kinds = |class| {
         let kinds = ctx.kinds.iter().filter(move |kind| kind.class == class);
         kinds.map(|kind| kind.name)
@@ -143,7 +143,7 @@ fn described_external(program: &Program) -> Json {
 }
 
 /// As in Vault, plugins with a version appear only in the detailed list.
-fn listed(ctx: &mut Context<'_>, of: &str) -> Result<Vec<String>, Refusal> {
+fn listed(ctx: &mut SysContext<'_>, of: &str) -> Result<Vec<String>, Refusal> {
     let mut listed: Vec<String> = names(ctx, of).into_iter().map(str::to_owned).collect();
     if of == DATABASE {
         let external = plugin_catalog::all(ctx)?.into_iter();
@@ -154,7 +154,7 @@ fn listed(ctx: &mut Context<'_>, of: &str) -> Result<Vec<String>, Refusal> {
     Ok(listed)
 }
 
-fn catalog(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn catalog(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let (mut reply, mut detailed) = (Reply::none(), Vec::new());
     for of in TYPES {
         detailed.extend(names(ctx, of).iter().map(|name| described(of, name)));
@@ -166,7 +166,7 @@ fn catalog(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     Ok(reply.with("detailed", detailed))
 }
 
-fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     Reply::keys(listed(ctx, call.param("type"))?)
 }
 
@@ -174,7 +174,7 @@ fn version(call: &Call) -> &str {
     call.fields.text("version").unwrap_or_default()
 }
 
-fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (of, name) = (call.param("type"), call.param("name"));
     if of == DATABASE
         && let Some(program) = plugin_catalog::find(ctx, name, version(call))?
@@ -191,7 +191,7 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(reply.with("command", "").with("sha256", ""))
 }
 
-fn register(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn register(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     if call.param("type") != DATABASE {
         let text = "Holdfast does not run external plugins of this type, only database plugins; sys/plugins/catalog lists what is built in";
         return Err(Refusal::Invalid(text.to_owned()));
@@ -219,14 +219,14 @@ fn register(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 /// As in Vault, a built-in plugin stays.
-fn deregister(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn deregister(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     if call.param("type") == DATABASE {
         plugin_catalog::deregister(ctx, call.param("name"), version(call))?;
     }
     Ok(Reply::none())
 }
 
-fn reloaded(ctx: &Context<'_>, exists: bool) -> Reply {
+fn reloaded(ctx: &SysContext<'_>, exists: bool) -> Reply {
     let mut id = [0; 16];
     ctx.txn.fill_random(&mut id);
     let reply = Reply::json(json!({ "reload_id": uuid_v4(id) }));
@@ -237,14 +237,14 @@ fn reloaded(ctx: &Context<'_>, exists: bool) -> Reply {
     }
 }
 
-fn reload_plugin(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn reload_plugin(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (of, name) = (call.param("type"), call.param("name"));
     let is_external = of == DATABASE && plugin_catalog::reload(ctx, name)?;
     let exists = is_external || names(ctx, of).contains(name);
     Ok(reloaded(ctx, exists))
 }
 
-fn reload_backend(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn reload_backend(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let plugin = call.fields.text("plugin").unwrap_or_default();
     let paths = call.fields.texts("mounts").unwrap_or_default();
     if plugin.is_empty() == paths.is_empty() {

@@ -6,7 +6,7 @@
 use super::mounts::check_path;
 use crate::features::quotas;
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route, mounts,
+    Call, Field, FieldKind, Guard, Refusal, Reply, Route, SysContext, SysMethod, mounts,
 };
 use holdfast_types::{CanonPath, MountId};
 use serde_json::json;
@@ -26,14 +26,14 @@ pub(crate) static ROUTES: &[Route] = &[
         "remount",
         "Moves a secrets engine or auth method to another path.",
         &[FROM, TO],
-        &[Method::write(remount)],
+        &[SysMethod::write(remount)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "remount/status/{migration_id}",
         "Shows the status of a mount's last migration.",
         &[ID],
-        &[Method::read(status)],
+        &[SysMethod::read(status)],
     ),
 ];
 
@@ -44,7 +44,7 @@ fn path(call: &Call, name: &str) -> Result<String, Refusal> {
     Ok(path.as_str().to_owned())
 }
 
-fn remount(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn remount(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (from, to) = (path(call, "from")?, path(call, "to")?);
     let entry = mounts::at(ctx.txn, ctx.namespace, &from)?;
     let entry = entry.ok_or_else(|| {
@@ -70,7 +70,7 @@ fn remount(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 /// The mount's id is also the id of its last move.
-fn status(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn status(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let id: MountId = call
         .param("migration_id")
         .parse()

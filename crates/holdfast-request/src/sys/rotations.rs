@@ -2,7 +2,7 @@
 
 use holdfast_access::{Capability, acl_of_caller};
 use holdfast_contract::{
-    Call, Context, Method, MountEntry, Refusal, Reply, RotationStatus, Route, mounts,
+    Call, MountEntry, Refusal, Reply, RotationStatus, Route, SysContext, SysMethod, mounts,
 };
 use holdfast_types::CanonPath;
 use holdfast_types::rfc3339;
@@ -12,10 +12,10 @@ pub(crate) static ROUTES: &[Route] = &[Route::new(
     "rotations",
     "Lists the rotated secrets that the caller may read, with the last error and the consumers that have not read the new version.",
     &[],
-    &[Method::read(list)],
+    &[SysMethod::read(list)],
 )];
 
-fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let caller = ctx.caller.ok_or(Refusal::Denied)?;
     let acl = acl_of_caller(ctx.txn, caller, ctx.namespace_path)?;
     let mut shown = Vec::new();

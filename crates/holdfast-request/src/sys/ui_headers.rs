@@ -1,7 +1,9 @@
 //! `sys/config/ui/headers`: custom response headers of the web UI. The listener sends them.
 
 use holdfast_barrier::{FormatGate, Name, Stored, Txn, TxnError};
-use holdfast_contract::{Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route};
+use holdfast_contract::{
+    Call, Field, FieldKind, Guard, Refusal, Reply, Route, SysContext, SysMethod,
+};
 use holdfast_types::{Class, NamespaceId};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -44,7 +46,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "config/ui/headers",
         "Lists the custom response headers of the web UI.",
         &[],
-        &[Method::list(list)],
+        &[SysMethod::list(list)],
     )
     .guard(Guard::Sudo),
     Route::new(
@@ -63,9 +65,9 @@ pub(crate) static ROUTES: &[Route] = &[
             .public(),
         ],
         &[
-            Method::read(read),
-            Method::write(write),
-            Method::delete(delete),
+            SysMethod::read(read),
+            SysMethod::write(write),
+            SysMethod::delete(delete),
         ],
     )
     .guard(Guard::Sudo),
@@ -100,7 +102,7 @@ fn name() -> Name {
     Name::new(NamespaceId::ROOT, Class::Config).with("ui headers")
 }
 
-fn stored(ctx: &mut Context<'_>) -> Result<UiHeaders, Refusal> {
+fn stored(ctx: &mut SysContext<'_>) -> Result<UiHeaders, Refusal> {
     ctx.require_root_namespace()?;
     Ok(Arc::unwrap_or_clone(
         UiHeaders::load(ctx.txn)?.unwrap_or_default(),
@@ -117,11 +119,11 @@ fn canonical(name: &str) -> String {
     name.chars().map(capital).collect()
 }
 
-fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     Reply::keys(stored(ctx)?.0.keys().map(|name| canonical(name)).collect())
 }
 
-fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let values = stored(ctx)?.0.remove(call.param("header"));
     let values = values.ok_or(Refusal::NotFound)?;
     Ok(Reply::json(match call.fields.boolean("multivalue") {
@@ -146,7 +148,7 @@ fn check_name(name: &str) -> Result<(), Refusal> {
     Err(Refusal::field("header", why))
 }
 
-fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut headers = stored(ctx)?;
     let header = call.param("header");
     check_name(header)?;
@@ -183,7 +185,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     })
 }
 
-fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn delete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut headers = stored(ctx)?;
     if headers.0.remove(call.param("header")).is_some() {
         ctx.txn.store(&name(), &headers)?;

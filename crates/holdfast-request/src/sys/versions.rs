@@ -3,7 +3,7 @@
 use crate::base::Base;
 use crate::cluster::status::api_version;
 use holdfast_barrier::{FormatGate, Name, Stored};
-use holdfast_contract::{Call, Context, Guard, Method, Object, Refusal, Reply, Route};
+use holdfast_contract::{Call, Guard, Object, Refusal, Reply, Route, SysContext, SysMethod};
 use holdfast_types::{Class, NamespaceId, rfc3339};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -16,13 +16,13 @@ pub(crate) static ROUTES: &[Route] = &[
         "version-history",
         "Lists the versions that the cluster's leaders have run, oldest first.",
         &[],
-        &[Method::list(list)],
+        &[SysMethod::list(list)],
     ),
     Route::new(
         "replication/status",
         "Shows that there is no replication between clusters.",
         &[],
-        &[Method::read(|ctx, _| {
+        &[SysMethod::read(|ctx, _| {
             ctx.require_root_namespace()?;
             Ok(Reply::json(json!({ "mode": "disabled" })))
         })],
@@ -33,7 +33,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "internal/ui/feature-flags",
         "Shows that the web UI has no feature flags.",
         &[],
-        &[Method::read(|ctx, _| {
+        &[SysMethod::read(|ctx, _| {
             ctx.require_root_namespace()?;
             Ok(Reply::bare(json!({ "feature_flags": null })))
         })],
@@ -75,7 +75,7 @@ pub(crate) async fn record(base: &Base) -> Result<(), Refusal> {
     .map(drop)
 }
 
-fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let history = ctx.txn.load::<VersionHistory>(&name())?;
     // Until the leader has recorded its version, the running one is all that is known.

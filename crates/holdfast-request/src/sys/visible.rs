@@ -4,8 +4,8 @@
 use super::mounts::shown_with_kind;
 use holdfast_access::Acl;
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Guard, Method, MountEntry, Object, Refusal, Reply, Route,
-    mounts, namespaces,
+    Call, Field, FieldKind, Guard, MountEntry, Object, Refusal, Reply, Route, SysContext,
+    SysMethod, mounts, namespaces,
 };
 use holdfast_types::{CanonPath, NamespaceId};
 use serde_json::{Value as Json, json};
@@ -16,7 +16,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "internal/ui/mounts",
         "Lists the mounts that are visible to the caller. Without a token, those with `listing_visibility=unauth`.",
         &[],
-        &[Method::read(list)],
+        &[SysMethod::read(list)],
     )
     .guard(Guard::OptionalToken),
     Route::new(
@@ -27,7 +27,7 @@ pub(crate) static ROUTES: &[Route] = &[
                 .in_path()
                 .public(),
         ],
-        &[Method::read(one)],
+        &[SysMethod::read(one)],
     )
     .guard(Guard::AnyToken),
 ];
@@ -38,14 +38,14 @@ const HIDDEN: Refusal = Refusal::DeniedWith(
 );
 
 /// The caller's rights; none without a token.
-fn acl(ctx: &mut Context<'_>) -> Result<Acl, Refusal> {
+fn acl(ctx: &mut SysContext<'_>) -> Result<Acl, Refusal> {
     let Some(caller) = ctx.caller else {
         return Ok(Acl::new(Vec::new()));
     };
     holdfast_access::acl_of_caller(ctx.txn, caller, ctx.namespace_path)
 }
 
-fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let acl = acl(ctx)?;
     let (mut secret, mut auth) = (Object::new(), Object::new());
     for entry in mounts::all(ctx.txn, ctx.namespace)? {
@@ -68,7 +68,7 @@ fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 
 /// The mount of the parameter `path` if the caller may see it, its path from the request's namespace, and the caller's rights.
 pub(super) fn find(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     call: &Call,
 ) -> Result<(Arc<MountEntry>, String, Acl), Refusal> {
     let path = CanonPath::parse(call.param("path"))
@@ -86,7 +86,7 @@ pub(super) fn find(
     Ok((entry, shown_path, acl))
 }
 
-fn one(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn one(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (entry, shown_path, _) = find(ctx, call)?;
     let mut data = shown_with_kind(&entry);
     // As in the list, an auth method's path is relative to `auth/`.

@@ -20,7 +20,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use holdfast_barrier::{Appended, FormatGate, Name, RestoreId, ScanGuard, Stored, Txn, TxnError};
 use holdfast_contract::{
-    Call, Context, Guard, Method, MountTokenType, Refusal, Reply, Route, described, mounts,
+    Call, Guard, MountTokenType, Refusal, Reply, Route, SysContext, SysMethod, described, mounts,
 };
 use holdfast_types::{NamespaceId, rfc3339};
 use prost::Message as _;
@@ -52,7 +52,7 @@ pub(crate) static ROUTES: &[Route] = &[Route::new(
     "imported-batch-keys",
     "Shows until when batch tokens of a migrated Vault work. Deleting the keys revokes all of them.",
     &[],
-    &[Method::read(read), Method::delete(delete)],
+    &[SysMethod::read(read), SysMethod::delete(delete)],
 )
 .guard(Guard::Sudo)];
 
@@ -287,7 +287,7 @@ struct Described {
     terms: Vec<(u32, String)>,
 }
 
-pub(super) fn put_keys(ctx: &mut Context<'_>, _: &str, data: &Json) -> Result<(), Refusal> {
+pub(super) fn put_keys(ctx: &mut SysContext<'_>, _: &str, data: &Json) -> Result<(), Refusal> {
     ctx.require_root_namespace()?;
     let given: Described = described(data)?;
     let decode = |(number, key): &(u32, String)| {
@@ -310,7 +310,7 @@ pub(super) fn put_keys(ctx: &mut Context<'_>, _: &str, data: &Json) -> Result<()
     Ok(keys.store(ctx.txn)?)
 }
 
-pub(super) fn remove_keys(ctx: &mut Context<'_>, _: &str) -> Result<(), Refusal> {
+pub(super) fn remove_keys(ctx: &mut SysContext<'_>, _: &str) -> Result<(), Refusal> {
     ctx.require_root_namespace()?;
     let Some(known) = ctx.txn.load::<BatchKeys>(&name(KEYS))? else {
         return Ok(());
@@ -344,17 +344,21 @@ fn exclusion_name(namespace: NamespaceId, policy: &str) -> Name {
     part_name("excluded", &namespace.to_string()).with(policy)
 }
 
-pub(super) fn put_exclusion(ctx: &mut Context<'_>, policy: &str, _: &Json) -> Result<(), Refusal> {
+pub(super) fn put_exclusion(
+    ctx: &mut SysContext<'_>,
+    policy: &str,
+    _: &Json,
+) -> Result<(), Refusal> {
     let name = exclusion_name(ctx.namespace, policy);
     Ok(ctx.txn.put(&name, Zeroizing::default())?)
 }
 
-pub(super) fn remove_exclusion(ctx: &mut Context<'_>, policy: &str) -> Result<(), Refusal> {
+pub(super) fn remove_exclusion(ctx: &mut SysContext<'_>, policy: &str) -> Result<(), Refusal> {
     Ok(ctx.txn.delete(&exclusion_name(ctx.namespace, policy))?)
 }
 
 /// Also keeps the keys for as long as the namespace's auth methods can issue tokens for.
-pub(super) fn put_namespace(ctx: &mut Context<'_>, id: &str, _: &Json) -> Result<(), Refusal> {
+pub(super) fn put_namespace(ctx: &mut SysContext<'_>, id: &str, _: &Json) -> Result<(), Refusal> {
     let Some(known) = ctx.txn.load::<BatchKeys>(&name(KEYS))? else {
         return Ok(());
     };
@@ -368,11 +372,11 @@ pub(super) fn put_namespace(ctx: &mut Context<'_>, id: &str, _: &Json) -> Result
     Ok(ctx.txn.store(&part_name("namespace", id), &home)?)
 }
 
-pub(super) fn remove_namespace(ctx: &mut Context<'_>, id: &str) -> Result<(), Refusal> {
+pub(super) fn remove_namespace(ctx: &mut SysContext<'_>, id: &str) -> Result<(), Refusal> {
     Ok(ctx.txn.delete(&part_name("namespace", id))?)
 }
 
-pub(super) fn put_parent(ctx: &mut Context<'_>, hash: &str, data: &Json) -> Result<(), Refusal> {
+pub(super) fn put_parent(ctx: &mut SysContext<'_>, hash: &str, data: &Json) -> Result<(), Refusal> {
     let parent: BatchParent = described(data)?;
     if ctx.txn.contains(&name(KEYS))? {
         ctx.txn.store(&part_name("parent", hash), &parent)?;
@@ -380,11 +384,11 @@ pub(super) fn put_parent(ctx: &mut Context<'_>, hash: &str, data: &Json) -> Resu
     Ok(())
 }
 
-pub(super) fn remove_parent(ctx: &mut Context<'_>, hash: &str) -> Result<(), Refusal> {
+pub(super) fn remove_parent(ctx: &mut SysContext<'_>, hash: &str) -> Result<(), Refusal> {
     Ok(ctx.txn.delete(&part_name("parent", hash))?)
 }
 
-fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn read(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let keys = ctx.txn.load::<BatchKeys>(&name(KEYS))?;
     let keys = keys.ok_or(Refusal::NotFound)?;
@@ -394,7 +398,7 @@ fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     })))
 }
 
-fn delete(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn delete(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     remove_keys(ctx, "")?;
     Ok(Reply::none())
 }

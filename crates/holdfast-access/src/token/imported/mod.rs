@@ -5,39 +5,39 @@ pub(crate) mod service;
 pub(crate) mod spelling;
 
 use holdfast_barrier::{Name, Txn, TxnError};
-use holdfast_contract::{Context, Import, Refusal, mounts};
+use holdfast_contract::{Refusal, SysContext, SysImport, mounts};
 use holdfast_lease::{Expiring, reschedule};
 use holdfast_types::{Class, NamespaceId};
 use serde_json::Value as Json;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-pub(crate) static IMPORTS: &[Import] = &[
-    Import {
+pub(crate) static IMPORTS: &[SysImport] = &[
+    SysImport {
         name: "token",
         state: no_state,
         put: service::put,
         remove: service::remove,
     },
-    Import {
+    SysImport {
         name: "batch keys",
         state: no_state,
         put: batch::put_keys,
         remove: batch::remove_keys,
     },
-    Import {
+    SysImport {
         name: "batch namespace",
         state: no_state,
         put: batch::put_namespace,
         remove: batch::remove_namespace,
     },
-    Import {
+    SysImport {
         name: "batch exclusion",
         state: no_state,
         put: batch::put_exclusion,
         remove: batch::remove_exclusion,
     },
-    Import {
+    SysImport {
         name: "batch parent",
         state: no_state,
         put: batch::put_parent,
@@ -49,7 +49,7 @@ pub(crate) static IMPORTS: &[Import] = &[
 ///
 /// # Errors
 /// Never.
-pub fn no_state(_: &mut Context<'_>, _: &str) -> Result<Option<Json>, Refusal> {
+pub fn no_state(_: &mut SysContext<'_>, _: &str) -> Result<Option<Json>, Refusal> {
     Ok(None)
 }
 

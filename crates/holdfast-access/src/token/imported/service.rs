@@ -16,7 +16,7 @@ use crate::token::text::ACCESSOR_LEN;
 use crate::token::{revoke, revoke_later, revoke_orphan, validate};
 use holdfast_barrier::{Bounded, FormatGate, Name, ScanGuard, Stored, Txn, TxnError};
 use holdfast_contract::{
-    Context, Issuer, Refusal, check_networks, described, mounts, namespaces, normal_name,
+    Issuer, Refusal, SysContext, check_networks, described, mounts, namespaces, normal_name,
 };
 use holdfast_lease::limits::{self, Counted};
 use holdfast_lease::{Expiring, reschedule};
@@ -154,7 +154,7 @@ pub(crate) fn remember(
     history.store(txn, &record.accessor)
 }
 
-pub(super) fn put(ctx: &mut Context<'_>, accessor: &str, data: &Json) -> Result<(), Refusal> {
+pub(super) fn put(ctx: &mut SysContext<'_>, accessor: &str, data: &Json) -> Result<(), Refusal> {
     let mut given: Described = described(data)?;
     check(accessor, &given)?;
     let key = token_key(ctx.txn, &given.token);
@@ -217,7 +217,11 @@ pub(super) fn policy_names(given: &[String]) -> Option<Vec<String>> {
 }
 
 /// The record, as that of an orphan.
-fn record(ctx: &mut Context<'_>, accessor: &str, given: Described) -> Result<TokenRecord, Refusal> {
+fn record(
+    ctx: &mut SysContext<'_>,
+    accessor: &str,
+    given: Described,
+) -> Result<TokenRecord, Refusal> {
     let is_login = given.login.is_some();
     let issuer = match given.login {
         Some(login) => issuer(ctx, login)?,
@@ -259,7 +263,7 @@ fn record(ctx: &mut Context<'_>, accessor: &str, given: Described) -> Result<Tok
 }
 
 /// `None` if the auth method has not moved.
-fn issuer(ctx: &mut Context<'_>, login: Login) -> Result<Option<Issuer>, Refusal> {
+fn issuer(ctx: &mut SysContext<'_>, login: Login) -> Result<Option<Issuer>, Refusal> {
     let mount = mounts::at(ctx.txn, ctx.namespace, &login.mount_path)?;
     let mount = mount.filter(|mount| mount.is_auth() && !mount.is_builtin());
     let mount = mount.filter(|mount| mount.accessor == login.mount_accessor);
@@ -300,7 +304,7 @@ fn merge_uses(
 
 /// Links a new token to its parent. Returns false if that has expired or was revoked.
 fn attach(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     key: &str,
     parent: Option<String>,
     record: &mut TokenRecord,
@@ -352,7 +356,7 @@ fn update(
     }
 }
 
-pub(super) fn remove(ctx: &mut Context<'_>, accessor: &str) -> Result<(), Refusal> {
+pub(super) fn remove(ctx: &mut SysContext<'_>, accessor: &str) -> Result<(), Refusal> {
     let txn = &mut *ctx.txn;
     let key = by_accessor(txn, ctx.namespace, accessor)?;
     let Some(key) = key.filter(|_| is_imported(accessor)) else {

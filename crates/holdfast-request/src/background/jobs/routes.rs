@@ -2,7 +2,7 @@
 
 use holdfast_access::acl_of_caller;
 use holdfast_contract::mount_walk::{CHILD_NAMESPACES, MountVisit, MountWalk};
-use holdfast_contract::{Call, Context, Method, Refusal, Reply, Route};
+use holdfast_contract::{Call, Refusal, Reply, Route, SysContext, SysMethod};
 use holdfast_lease::jobs;
 use holdfast_types::rfc3339;
 use holdfast_wire::{ParkedJob, ParkedJobs};
@@ -12,10 +12,10 @@ pub(crate) static ROUTES: &[Route] = &[Route::new(
     "jobs",
     "Lists the background jobs of this namespace whose last run failed, with the error and the time of the next attempt. Those of child namespaces need `sudo`.",
     &[CHILD_NAMESPACES],
-    &[Method::read(list)],
+    &[SysMethod::read(list)],
 )];
 
-fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let has_children = call.fields.boolean(CHILD_NAMESPACES.name) == Some(true);
     let caller = ctx.caller.ok_or(Refusal::Denied)?;
     // The errors describe the tenants' systems.

@@ -2,7 +2,7 @@
 
 use holdfast_access::acl_of_caller;
 use holdfast_barrier::{Name, Stored};
-use holdfast_contract::{Call, Context, Field, FieldKind, Method, Refusal, Reply, Route};
+use holdfast_contract::{Call, Field, FieldKind, Refusal, Reply, Route, SysContext, SysMethod};
 use holdfast_types::{Class, NamespaceId, rfc3339};
 use holdfast_wire::{RehearsalResult, Rehearsals};
 use serde::{Deserialize, Serialize};
@@ -53,7 +53,7 @@ pub(crate) static ROUTES: &[Route] = &[Route::new(
         )
         .public(),
     ],
-    &[Method::read(list), Method::write(record)],
+    &[SysMethod::read(list), SysMethod::write(record)],
 )];
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -70,18 +70,18 @@ fn name() -> Name {
     Name::new(NamespaceId::ROOT, Class::Config).with("game day results")
 }
 
-fn load(ctx: &mut Context<'_>) -> Result<GameDayResults, Refusal> {
+fn load(ctx: &mut SysContext<'_>) -> Result<GameDayResults, Refusal> {
     ctx.require_root_namespace()?;
     let stored = ctx.txn.load::<GameDayResults>(&name())?;
     Ok(stored.as_deref().cloned().unwrap_or_default())
 }
 
-fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let results = load(ctx)?.results;
     Ok(Reply::json(json!(Rehearsals { results })))
 }
 
-fn record(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn record(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut results = load(ctx)?.results;
     let caller = ctx.caller.ok_or(Refusal::Denied)?;
     if !acl_of_caller(ctx.txn, caller, ctx.namespace_path)?.has_sudo("sys/gameday/results") {

@@ -8,7 +8,7 @@ use super::authority;
 use super::names::check_tls_names;
 use super::plans::{self, Plan};
 use holdfast_barrier::{Appended, FormatGate, HmacPurpose, Name, Stored, Txn, TxnError};
-use holdfast_contract::{Call, Context, Refusal, Reply};
+use holdfast_contract::{Call, Refusal, Reply, SysContext};
 use holdfast_machine::NewMember;
 use holdfast_transport::Invitation;
 use holdfast_types::{Class, NamespaceId, NodeId};
@@ -116,7 +116,7 @@ pub(super) fn is_genuine(txn: &Txn, token: &Invitation) -> bool {
 }
 
 /// `sys/cluster/invite`.
-pub(crate) fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(crate) fn create(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let ttl = call.fields.duration("ttl").unwrap_or(TTL);
     if !(TTL_MIN..=TTL_MAX).contains(&ttl) {

@@ -2,8 +2,8 @@
 
 use crate::cluster::members;
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Guard, MembersAction, Method, NodeAction, Operation, Refusal,
-    Reply, Route,
+    Call, Field, FieldKind, Guard, MembersAction, Method, NodeAction, Operation, Refusal, Reply,
+    Route, SysContext, SysMethod,
 };
 use serde_json::json;
 
@@ -93,7 +93,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "cluster/authority",
         "Shows the certificate of the cluster CA, which signs the node certificates.",
         &[],
-        &[Method::read(show_authority)],
+        &[SysMethod::read(show_authority)],
     )
     .guard(Guard::Open)
     .ignores_namespace(),
@@ -122,7 +122,7 @@ pub(crate) static ROUTES: &[Route] = &[
                 "Further DNS names and IP addresses for the new node's certificate, such as a load balancer's.",
             ),
         ],
-        &[Method::write(members::invite)],
+        &[SysMethod::write(members::invite)],
     )
     .guard(Guard::Sudo),
     Route::new(
@@ -162,14 +162,14 @@ pub(crate) static ROUTES: &[Route] = &[
             Field::inert("disable_upgrade_migration", FieldKind::Boolean, "false", "Autopilot never replaces voters because of their version."),
         ],
         &[
-            Method::read(members::read_settings),
-            Method::write(members::write_settings),
+            SysMethod::read(members::read_settings),
+            SysMethod::write(members::write_settings),
         ],
     )
     .guard(Guard::Sudo),
 ];
 
-fn show_authority(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn show_authority(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let certificate = members::authority_certificate(ctx.txn)?;
     Ok(Reply::json(json!({ "certificate": certificate })))

@@ -4,7 +4,7 @@ use super::autopilot::{self, MIN_QUORUM, Settings};
 use crate::cluster::members::Observed;
 use crate::cluster::status::{member_facts, role_name};
 use holdfast_barrier::Barrier;
-use holdfast_contract::{Call, Context, Refusal, Reply};
+use holdfast_contract::{Call, Refusal, Reply, SysContext};
 use holdfast_machine::{MemberStatus, ReplicaStatus, Role};
 use holdfast_readiness::health::{ClusterHealth, answers};
 use holdfast_types::format_go_duration;
@@ -126,7 +126,7 @@ fn show_server(
     })
 }
 
-pub(crate) fn read_settings(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+pub(crate) fn read_settings(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let settings = autopilot::load(ctx.txn)?;
     let time = |ms: u64| format_go_duration(Duration::from_millis(ms));
@@ -141,7 +141,7 @@ pub(crate) fn read_settings(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Re
     })))
 }
 
-pub(crate) fn write_settings(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(crate) fn write_settings(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let fields = &call.fields;
     let old = autopilot::load(ctx.txn)?;

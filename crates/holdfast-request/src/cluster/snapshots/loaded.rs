@@ -7,7 +7,7 @@ use crate::cluster::snapshots::Snapshots;
 use holdfast_barrier::snapshot::{OpenError, OpenSnapshot};
 use holdfast_barrier::{Barrier, Txn};
 use holdfast_contract::{
-    Call, Client, Context, Effect, Fields, Handler, Lookups, Method, MountEntry, Refusal, Reply,
+    Call, Client, Effect, Fields, Handler, Lookups, Method, MountEntry, Refusal, Reply, SysContext,
     Upload, mounts,
 };
 use holdfast_types::hyphenated;
@@ -123,7 +123,7 @@ impl Snapshots {
     pub(crate) fn run_handler(
         &self,
         barrier: &Barrier,
-        ctx: &mut Context<'_>,
+        ctx: &mut SysContext<'_>,
         call: &Call,
         method: &Method,
         handler: Handler,
@@ -145,7 +145,7 @@ impl Snapshots {
         }
         let mut txn = begin()?;
         let mount = find_mount(ctx, &mut txn)?;
-        let mut old = Context {
+        let mut old = SysContext {
             txn: &mut txn,
             lookups: &mut Lookups::default(),
             ..ctx.on_mount(&mount)
@@ -158,13 +158,13 @@ impl Snapshots {
 }
 
 /// Hands the state in the snapshot to the handler of [`RESTORE`]; `None` if the query names no snapshot.
-pub(crate) fn restore_source(ctx: &mut Context<'_>) -> Arc<Mutex<Option<Txn>>> {
+pub(crate) fn restore_source(ctx: &mut SysContext<'_>) -> Arc<Mutex<Option<Txn>>> {
     ctx.once(RESTORE, |_| Mutex::new(None))
 }
 
 /// The mount of a live context, as a snapshot has it.
 pub(crate) fn find_mount(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     snapshot: &mut Txn,
 ) -> Result<Arc<MountEntry>, Refusal> {
     // The mount may have been moved or created again since.

@@ -1,6 +1,6 @@
 //! Routes for after a snapshot restore: resume outbound work, and revoke older AppRole secret IDs.
 
-use holdfast_contract::{Call, Context, Guard, Method, Refusal, Reply, Route};
+use holdfast_contract::{Call, Guard, Refusal, Reply, Route, SysContext, SysMethod};
 use serde_json::json;
 
 pub(crate) static ROUTES: &[Route] = &[
@@ -8,19 +8,19 @@ pub(crate) static ROUTES: &[Route] = &[
         "storage/raft/snapshot-secret-ids",
         "Revokes all AppRole secret IDs that were issued before the last snapshot restore.",
         &[],
-        &[Method::delete(end)],
+        &[SysMethod::delete(end)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "outbound/resume",
         "Resumes outbound work, which is paused after a restore of another cluster's snapshot.",
         &[],
-        &[Method::write(resume)],
+        &[SysMethod::write(resume)],
     )
     .guard(Guard::Sudo),
 ];
 
-fn resume(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn resume(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     Ok(Reply::json(
         json!({ "was_paused": ctx.txn.resume_outbound()? }),
@@ -28,7 +28,7 @@ fn resume(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 }
 
 /// A cluster that was made from a snapshot does not know which secret IDs were destroyed after it.
-fn end(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn end(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     if !ctx.txn.end_restored_credentials()? {
         let text = "no snapshot was restored into this cluster";

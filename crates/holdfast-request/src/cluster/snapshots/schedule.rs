@@ -2,7 +2,9 @@
 
 use holdfast_barrier::{Appended, FormatGate, Name, RestoreId, ScanGuard, Stored, Txn, TxnError};
 use holdfast_connectors::aws::{Key, s3::Bucket};
-use holdfast_contract::{Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route};
+use holdfast_contract::{
+    Call, Field, FieldKind, Guard, Refusal, Reply, Route, SysContext, SysMethod,
+};
 use holdfast_types::rfc3339;
 use holdfast_types::{Class, NamespaceId};
 use holdfast_wire::{ScheduleConfig, ScheduleStatus, response};
@@ -113,7 +115,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "storage/raft/snapshot-auto/config",
         "Lists the automated snapshot schedules.",
         &[],
-        &[Method::list(list)],
+        &[SysMethod::list(list)],
     )
     .guard(Guard::Sudo),
     Route::new(
@@ -121,9 +123,9 @@ pub(crate) static ROUTES: &[Route] = &[
         "Configures an automated snapshot schedule. The first snapshot is saved immediately.",
         &SETTINGS,
         &[
-            Method::read(read),
-            Method::write(write),
-            Method::delete(delete),
+            SysMethod::read(read),
+            SysMethod::write(write),
+            SysMethod::delete(delete),
         ],
     )
     .guard(Guard::Sudo),
@@ -131,14 +133,14 @@ pub(crate) static ROUTES: &[Route] = &[
         "storage/raft/snapshot-auto/status/{name}",
         "Shows the last and the next automated snapshot.",
         &[NAME],
-        &[Method::read(read_status)],
+        &[SysMethod::read(read_status)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "storage/raft/snapshot-auto/run/{name}",
         "Saves an automated snapshot immediately.",
         &[NAME],
-        &[Method::write(run_now)],
+        &[SysMethod::write(run_now)],
     )
     .guard(Guard::Sudo),
 ];
@@ -361,17 +363,17 @@ pub(crate) fn health(txn: &mut Txn) -> Result<Option<(u64, u64)>, TxnError> {
     Ok(oldest_ms.map(|oldest_ms| (now_ms.saturating_sub(oldest_ms), failing)))
 }
 
-fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     Reply::keys(names(ctx.txn)?)
 }
 
-fn known(ctx: &mut Context<'_>, call: &Call) -> Result<Arc<Schedule>, Refusal> {
+fn known(ctx: &mut SysContext<'_>, call: &Call) -> Result<Arc<Schedule>, Refusal> {
     ctx.require_root_namespace()?;
     load(ctx.txn, call.param("name"))?.ok_or(Refusal::NotFound)
 }
 
-fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let schedule = known(ctx, call)?;
     let storage_type = if schedule.bucket.is_some() {
         "aws-s3"
@@ -424,7 +426,7 @@ fn plain_path(call: &Call, name: &str, default: &str, slashes: bool) -> Result<S
     Ok(text.to_owned())
 }
 
-fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let name = call.param("name");
     // By default it is part of the files' names.
@@ -548,14 +550,14 @@ fn bucket(call: &Call, known: Option<&Schedule>) -> Result<Option<StoredBucket>,
     Ok(Some(bucket))
 }
 
-fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn delete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     ctx.txn.delete(&config_name(call.param("name")))?;
     ctx.txn.delete(&status_name(call.param("name")))?;
     Ok(Reply::none())
 }
 
-fn run_now(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn run_now(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     known(ctx, call)?;
     let name = call.param("name");
     let mut status = load_status(ctx.txn, name)?;
@@ -564,7 +566,7 @@ fn run_now(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(Reply::none())
 }
 
-fn read_status(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn read_status(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let schedule = known(ctx, call)?;
     let mut status = load_status(ctx.txn, call.param("name"))?;
     let mut warning = String::new();

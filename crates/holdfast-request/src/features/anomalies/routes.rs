@@ -6,7 +6,7 @@ use crate::features::anomalies::{
 use holdfast_access::{Capability, acl_of_caller};
 use holdfast_barrier::{Name, ScanGuard, Txn};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route, namespaces,
+    Call, Field, FieldKind, Guard, Refusal, Reply, Route, SysContext, SysMethod, namespaces,
 };
 use holdfast_types::rfc3339;
 use holdfast_types::{CanonPath, NamespaceId};
@@ -30,7 +30,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "unusual-access",
         "Lists anomalies in this namespace and its descendants: reads by a caller, from a network or at an hour that is new for the secret, and bulk reads.",
         &[],
-        &[Method::read(list)],
+        &[SysMethod::read(list)],
     )
     .guard(Guard::Sudo),
     Route::new(
@@ -42,28 +42,28 @@ pub(crate) static ROUTES: &[Route] = &[
             "Learning period of a new secret, in which no anomalies are reported; 14 days by default.",
         )
         .public()],
-        &[Method::read(read_config), Method::write(write_config)],
+        &[SysMethod::read(read_config), SysMethod::write(write_config)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "unusual-access/{id}",
         "Deletes an anomaly. The same access is reported again if it recurs.",
         &[ID],
-        &[Method::delete(remove)],
+        &[SysMethod::delete(remove)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "unusual-access/{id}/expect",
         "Marks an anomaly as expected, so that such access to its secrets is no longer reported.",
         &[ID],
-        &[Method::write(expect)],
+        &[SysMethod::write(expect)],
     )
     .guard(Guard::Sudo),
 ];
 
 /// The request's namespace and those below it whose findings the caller may see, each with its path relative to the request's.
 fn visible(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     call: &Call,
     capability: Capability,
 ) -> Result<Vec<(NamespaceId, String)>, Refusal> {
@@ -89,13 +89,13 @@ fn visible(
 }
 
 /// The secrets of a finding that the caller may know.
-fn known<'a>(ctx: &Context<'_>, below: &str, finding: &'a Finding) -> Vec<&'a Secret> {
+fn known<'a>(ctx: &SysContext<'_>, below: &str, finding: &'a Finding) -> Vec<&'a Secret> {
     let secrets = finding.secrets.iter();
     let is_known = |secret: &&Secret| !(ctx.denies)(&format!("{below}{}", secret.read_path));
     secrets.filter(is_known).collect()
 }
 
-fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let now_ms = ctx.now_ms();
     let mut shown = Vec::new();
     let mut is_complete = true;
@@ -155,7 +155,7 @@ fn show(id: &str, below: &str, finding: &Finding, secrets: &[&Secret]) -> Json {
 
 /// An open finding that the caller may know, with its name.
 fn find(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     call: &Call,
     capability: Capability,
 ) -> Result<(Name, Arc<Finding>), Refusal> {
@@ -172,7 +172,7 @@ fn find(
     Err(Refusal::NotFound)
 }
 
-fn expect(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn expect(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (name, finding) = find(ctx, call, Capability::Update)?;
     let mut finding = Finding::clone(&finding);
     finding.expect(ctx.now_ms());
@@ -180,19 +180,19 @@ fn expect(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(Reply::none())
 }
 
-fn remove(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn remove(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (name, _) = find(ctx, call, Capability::Delete)?;
     ctx.txn.delete(&name)?;
     Ok(Reply::none())
 }
 
-fn read_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn read_config(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let settings = Settings::load(ctx.txn)?;
     Ok(Reply::json(json!({ "learning_time": settings.learning_s })))
 }
 
-fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn write_config(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let given = call.fields.duration("learning_time");
     let given = given.ok_or_else(|| Refusal::field("learning_time", "is required"))?;

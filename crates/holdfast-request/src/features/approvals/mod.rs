@@ -29,8 +29,8 @@ use holdfast_access::{
 use holdfast_barrier::{Freshness, Name, ScanGuard, Stored, Txn};
 use holdfast_connectors::http;
 use holdfast_contract::{
-    Call, Caller, Client, Context, FieldKind, Guard, Identity, InlineAuth, Matched, Object,
-    Operation, Place, Refusal, Reply, Sensitivity, WrapReply, mounts,
+    Call, Caller, Client, FieldKind, Guard, Identity, InlineAuth, Matched, Object, Operation,
+    Place, Refusal, Reply, Sensitivity, SysContext, WrapReply, mounts,
 };
 use holdfast_lease::{Expiring, schedule, unschedule};
 use holdfast_types::rfc3339;
@@ -131,7 +131,7 @@ fn find(txn: &mut Txn, token: &str) -> Result<(TokenRecord, Name, Arc<Waiting>),
 
 /// Lets a request go on, or stores it if it needs approvals, and returns the response with the wrapping token.
 pub(crate) fn hold(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     request: &Request,
     matched: &Matched,
     call: &Call,
@@ -200,7 +200,7 @@ fn forget(
 
 /// Stores a request until it is approved.
 fn ask(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     request: &Request,
     (matched, call): (&Matched, &Call),
     needed: ControlGroup,
@@ -413,7 +413,10 @@ fn shown(matched: &Matched, call: &Call) -> Result<String, Refusal> {
 }
 
 /// The request of a wrapping token, for its requester.
-pub(crate) fn resume(ctx: &mut Context<'_>, token: Zeroizing<String>) -> Result<Request, Refusal> {
+pub(crate) fn resume(
+    ctx: &mut SysContext<'_>,
+    token: Zeroizing<String>,
+) -> Result<Request, Refusal> {
     let caller = ctx.caller.ok_or(Refusal::Denied)?;
     let (_, content, waiting) = find(ctx.txn, &token)?;
     if waiting.token_key != tokens::key(ctx.txn, &caller.token) {

@@ -8,7 +8,7 @@ use super::{Waiting, all, name};
 use holdfast_access::tokens;
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_connectors::http::Request;
-use holdfast_contract::{BoxFuture, Context, Job, Lookup, LookupError, Refusal, Work, mounts};
+use holdfast_contract::{BoxFuture, Job, Lookup, LookupError, Refusal, SysContext, Work, mounts};
 use holdfast_lease::jobs;
 use holdfast_sanitize::one_line;
 use holdfast_types::{Class, NamespaceId};
@@ -98,7 +98,7 @@ impl Trouble {
     }
 }
 
-fn announce(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
+fn announce(ctx: &mut SysContext<'_>) -> Result<Option<Duration>, Refusal> {
     let home = ctx.namespace;
     let settings = Settings::load(ctx.txn, home)?;
     if settings.webhook_url.is_empty() {

@@ -4,7 +4,8 @@ use crate::features::approvals::{self, Settings, Trouble, Waiting};
 use holdfast_access::tokens;
 use holdfast_connectors::http;
 use holdfast_contract::{
-    Call, Caller, Context, Field, FieldKind, Guard, Identity, Method, Object, Refusal, Reply, Route,
+    Call, Caller, Field, FieldKind, Guard, Identity, Object, Refusal, Reply, Route, SysContext,
+    SysMethod,
 };
 use holdfast_types::rfc3339;
 use serde_json::json;
@@ -31,21 +32,21 @@ pub(crate) static ROUTES: &[Route] = &[
             FieldKind::Text,
             "The accessor of the wrapping token.",
         )],
-        &[Method::query(status), Method::list(list)],
+        &[SysMethod::query(status), SysMethod::list(list)],
     )
     .guard(Guard::AnyToken),
     Route::new(
         "control-group/authorize",
         "Authorizes a control group request. The caller must be in a group that the policy names.",
         ACCESSOR,
-        &[Method::write(authorize)],
+        &[SysMethod::write(authorize)],
     )
     .guard(Guard::AnyToken),
     Route::new(
         "control-group/reject",
         "Rejects a pending control group request. The caller must be an approver or the requester.",
         ACCESSOR,
-        &[Method::write(reject)],
+        &[SysMethod::write(reject)],
     )
     .guard(Guard::AnyToken),
     Route::new(
@@ -53,9 +54,9 @@ pub(crate) static ROUTES: &[Route] = &[
         "Configures control groups.",
         SETTINGS,
         &[
-            Method::read(read_settings),
-            Method::write(write_settings),
-            Method::delete(delete_settings),
+            SysMethod::read(read_settings),
+            SysMethod::write(write_settings),
+            SysMethod::delete(delete_settings),
         ],
     ),
 ];
@@ -104,7 +105,7 @@ impl Viewer {
     }
 }
 
-fn viewer(ctx: &Context<'_>, path: &str) -> Result<Viewer, Refusal> {
+fn viewer(ctx: &SysContext<'_>, path: &str) -> Result<Viewer, Refusal> {
     let caller: &Caller = ctx.caller.ok_or(Refusal::Denied)?;
     if (ctx.denies)(path) {
         return Err(Refusal::Denied);
@@ -119,7 +120,7 @@ fn viewer(ctx: &Context<'_>, path: &str) -> Result<Viewer, Refusal> {
 }
 
 /// The waiting request with this accessor.
-fn find(ctx: &mut Context<'_>, call: &Call) -> Result<(String, Arc<Waiting>), Refusal> {
+fn find(ctx: &mut SysContext<'_>, call: &Call) -> Result<(String, Arc<Waiting>), Refusal> {
     let unknown = || Refusal::Invalid("invalid accessor: no such request waits".to_owned());
     let accessor = call.fields.text("accessor").unwrap_or_default();
     if tokens::key_of_accessor(ctx.txn, ctx.namespace, accessor)?.is_none() {
@@ -129,7 +130,7 @@ fn find(ctx: &mut Context<'_>, call: &Call) -> Result<(String, Arc<Waiting>), Re
     Ok((accessor.to_owned(), waiting.ok_or_else(unknown)?))
 }
 
-fn show(ctx: &mut Context<'_>, waiting: &Waiting) -> Result<Object, Refusal> {
+fn show(ctx: &mut SysContext<'_>, waiting: &Waiting) -> Result<Object, Refusal> {
     let missing = waiting.missing(ctx.txn, ctx.namespace)?;
     let mut authorizations = Vec::new();
     for id in &waiting.approved_by {
@@ -144,7 +145,7 @@ fn show(ctx: &mut Context<'_>, waiting: &Waiting) -> Result<Object, Refusal> {
     Ok(shown)
 }
 
-fn status(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn status(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let viewer = viewer(ctx, "sys/control-group/request")?;
     let (_, waiting) = find(ctx, call)?;
     if !viewer.may_see(&waiting) {
@@ -153,7 +154,7 @@ fn status(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     show(ctx, &waiting).map(Reply::data)
 }
 
-fn reject(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn reject(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let viewer = viewer(ctx, "sys/control-group/reject")?;
     let (accessor, waiting) = find(ctx, call)?;
     if !viewer.may_see(&waiting) {
@@ -164,7 +165,7 @@ fn reject(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 /// Lists what the caller can approve.
-fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let viewer = viewer(ctx, "sys/control-group/request")?;
     let mut keys = Vec::new();
     let mut details = Object::new();
@@ -203,7 +204,7 @@ fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     Ok(reply)
 }
 
-fn authorize(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn authorize(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let viewer = viewer(ctx, "sys/control-group/authorize")?;
     let approver = viewer.identity.ok_or(Refusal::Denied)?;
     let (accessor, waiting) = find(ctx, call)?;
@@ -230,7 +231,7 @@ fn authorize(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     show(ctx, &waiting).map(Reply::data)
 }
 
-fn read_settings(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn read_settings(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let settings = Settings::load(ctx.txn, ctx.namespace)?;
     let trouble = ctx.txn.load::<Trouble>(&Trouble::name(ctx.namespace))?;
     // The path and query of an address often contain a token.
@@ -243,7 +244,7 @@ fn read_settings(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     })))
 }
 
-fn write_settings(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn write_settings(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut settings = Settings::load(ctx.txn, ctx.namespace)?;
     let fields = &call.fields;
     if let Some(time) = fields.duration("max_ttl") {
@@ -278,7 +279,7 @@ fn write_settings(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> 
     Ok(Reply::none())
 }
 
-fn delete_settings(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn delete_settings(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.txn.delete(&Settings::name(ctx.namespace))?;
     ctx.txn.delete(&Trouble::name(ctx.namespace))?;
     Ok(Reply::none())

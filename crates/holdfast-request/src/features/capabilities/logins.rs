@@ -6,8 +6,8 @@
 use crate::features::capabilities::{filter_keys, full_path};
 use holdfast_access::{Acl, Capability, acl_of_caller};
 use holdfast_contract::{
-    Alias, Call, Context, MountEntry, Object, Operation, Refusal, Run, decode, mounts, normal_name,
-    pattern, route_call,
+    Alias, Call, MountEntry, Object, Operation, Refusal, Run, SysContext, decode, mounts,
+    normal_name, pattern, route_call,
 };
 use holdfast_types::CanonPath;
 use serde_json::{Value as Json, json};
@@ -45,7 +45,7 @@ pub(super) struct Logins {
 
 /// Finds the users and roles that have one of `policies`. Reads at most `reads_max` of them.
 pub(super) fn holders(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     policies: &[String],
     reads_max: usize,
 ) -> Result<Logins, Refusal> {
@@ -75,7 +75,7 @@ pub(super) fn holders(
 /// The policies that a login with this alias gets from the context's auth method. `None` unless the alias stands for one
 /// user or role that still exists.
 pub(crate) fn policies_of(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     alias: &Alias,
 ) -> Result<Option<Vec<String>>, Refusal> {
     let role = alias
@@ -127,7 +127,7 @@ impl Search<'_> {
         });
     }
 
-    fn examine(&mut self, ctx: &mut Context<'_>, source: Source) {
+    fn examine(&mut self, ctx: &mut SysContext<'_>, source: Source) {
         let (route, kind) = source;
         let entries: Vec<(String, String)> = if source == ALL_USERS {
             vec![("*".to_owned(), route.to_owned())]
@@ -166,7 +166,12 @@ impl Search<'_> {
     }
 
     /// The data of a route's response. `None` if there is nothing, or a gap.
-    fn call(&mut self, ctx: &mut Context<'_>, operation: Operation, path: &str) -> Option<Object> {
+    fn call(
+        &mut self,
+        ctx: &mut SysContext<'_>,
+        operation: Operation,
+        path: &str,
+    ) -> Option<Object> {
         match call_route(ctx, &self.acl, operation, path) {
             Ok((data, is_filtered)) => {
                 if is_filtered {
@@ -220,7 +225,7 @@ impl Search<'_> {
 
 /// Reads or lists a path of the context's mount with these rights. Returns the data, and whether keys were left out.
 pub(super) fn call_route(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     acl: &Acl,
     operation: Operation,
     path: &str,

@@ -13,8 +13,8 @@ use holdfast_access::{
 };
 use holdfast_contract::namespaces::Namespace;
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Fields, Guard, Identity, Matched, Method, MountEntry, Object,
-    Operation, Place, Refusal, Reply, Route, decode, namespaces, route_call,
+    Call, Field, FieldKind, Fields, Guard, Identity, Matched, MountEntry, Object, Operation, Place,
+    Refusal, Reply, Route, SysContext, SysMethod, decode, namespaces, route_call,
 };
 use holdfast_types::CanonPath;
 use holdfast_types::limits::{CAPABILITY_PATHS_MAX, TXN_ASSERTS_MAX};
@@ -38,32 +38,32 @@ pub(crate) static ROUTES: &[Route] = &[
         "capabilities",
         "Shows the capabilities of a token on the given paths.",
         TOKEN_PATHS,
-        &[Method::query(of_token)],
+        &[SysMethod::query(of_token)],
     ),
     Route::new(
         "capabilities-self",
         "Shows the capabilities of the calling token on the given paths.",
         PATHS,
-        &[Method::query(of_caller)],
+        &[SysMethod::query(of_caller)],
     ),
     Route::new(
         "capabilities-accessor",
         "Shows the capabilities of the token with the given accessor on the given paths.",
         ACCESSOR_PATHS,
-        &[Method::query(of_accessor)],
+        &[SysMethod::query(of_accessor)],
     ),
     Route::new(
         "internal/ui/resultant-acl",
         "Shows the resultant ACL of the calling token.",
         &[],
-        &[Method::read(resultant)],
+        &[SysMethod::read(resultant)],
     ),
     Route::new(
         TEST,
         "Shows whether policies allow a request, and which rule decides. Testing anything but the calling token requires `sudo`, \
          or the right to read the policies, the entity and its groups, and to look up the accessor.",
         TEST_FIELDS,
-        &[Method::query(test)],
+        &[SysMethod::query(test)],
     ),
     preview::ROUTE,
     Route::new(
@@ -72,7 +72,7 @@ pub(crate) static ROUTES: &[Route] = &[
         &[Field::new("path", FieldKind::Text, "The full path.")
             .in_path()
             .public()],
-        &[Method::read(access)],
+        &[SysMethod::read(access)],
     )
     .guard(Guard::Sudo),
 ];
@@ -164,7 +164,7 @@ struct Subject {
 }
 
 impl Subject {
-    fn caller(ctx: &Context<'_>) -> Result<Self, Refusal> {
+    fn caller(ctx: &SysContext<'_>) -> Result<Self, Refusal> {
         let caller = ctx.caller.ok_or(Refusal::Denied)?;
         Ok(Self {
             home: Arc::clone(&caller.home),
@@ -173,7 +173,7 @@ impl Subject {
         })
     }
 
-    fn token(ctx: &mut Context<'_>, record: &TokenRecord) -> Result<Self, Refusal> {
+    fn token(ctx: &mut SysContext<'_>, record: &TokenRecord) -> Result<Self, Refusal> {
         let home = namespaces::by_id(ctx.txn, record.namespace)?.ok_or(Refusal::Denied)?;
         let nobody = Self {
             home: Arc::clone(&home),
@@ -189,14 +189,14 @@ impl Subject {
         Ok(subject)
     }
 
-    fn with_accessor(ctx: &mut Context<'_>, accessor: &str) -> Result<Self, Refusal> {
+    fn with_accessor(ctx: &mut SysContext<'_>, accessor: &str) -> Result<Self, Refusal> {
         let found = tokens::find_by_accessor(ctx.txn, ctx.namespace, accessor)?;
         let record = found.ok_or_else(|| Refusal::Invalid("invalid accessor".to_owned()))?;
         Self::token(ctx, &record)
     }
 
     /// An entity without a token. An empty id stands for no entity.
-    fn entity(ctx: &mut Context<'_>, home: Arc<Namespace>, id: &str) -> Result<Self, Refusal> {
+    fn entity(ctx: &mut SysContext<'_>, home: Arc<Namespace>, id: &str) -> Result<Self, Refusal> {
         let identity = if id.is_empty() {
             None
         } else {
@@ -211,7 +211,7 @@ impl Subject {
     }
 
     /// The namespace to which paths are relative: the request's, or the own one if that is below it.
-    fn scope(&self, ctx: &mut Context<'_>) -> Result<Arc<Namespace>, Refusal> {
+    fn scope(&self, ctx: &mut SysContext<'_>) -> Result<Arc<Namespace>, Refusal> {
         if ctx.namespace_path.starts_with(&self.home.path) {
             let own = namespaces::by_id(ctx.txn, ctx.namespace)?;
             return own.ok_or(Refusal::Internal("unknown namespace"));
@@ -221,7 +221,7 @@ impl Subject {
 
     fn acl(
         &self,
-        ctx: &mut Context<'_>,
+        ctx: &mut SysContext<'_>,
         given: Option<(PolicyName, Arc<Policy>)>,
     ) -> Result<Acl, Refusal> {
         let identity = self.identity.as_deref();
@@ -231,12 +231,12 @@ impl Subject {
     }
 }
 
-fn of_caller(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn of_caller(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let subject = Subject::caller(ctx)?;
     capabilities(ctx, call, &subject)
 }
 
-fn of_token(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn of_token(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let token = call.fields.text("token").unwrap_or_default();
     // The calling token is not validated again, because this request may be its last allowed use.
     if ctx.caller.is_some_and(|caller| *caller.token == token) {
@@ -248,13 +248,13 @@ fn of_token(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     capabilities(ctx, call, &subject)
 }
 
-fn of_accessor(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn of_accessor(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let accessor = call.fields.text("accessor").unwrap_or_default();
     let subject = Subject::with_accessor(ctx, accessor)?;
     capabilities(ctx, call, &subject)
 }
 
-fn resultant(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn resultant(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let acl = Subject::caller(ctx)?.acl(ctx, None)?;
     Ok(Reply::json(acl.resultant()))
 }
@@ -264,7 +264,11 @@ fn parse_path(field: &str, text: &str) -> Result<CanonPath, Refusal> {
     path.map_err(|why| Refusal::field(field, &why.to_string()))
 }
 
-fn capabilities(ctx: &mut Context<'_>, call: &Call, subject: &Subject) -> Result<Reply, Refusal> {
+fn capabilities(
+    ctx: &mut SysContext<'_>,
+    call: &Call,
+    subject: &Subject,
+) -> Result<Reply, Refusal> {
     let paths = call.fields.texts("paths").unwrap_or_default();
     if paths.is_empty() {
         return Err(Refusal::field("paths", "is required"));
@@ -323,7 +327,7 @@ pub(super) fn full_path(
 /// The path on which a request is authorised, with normalised names, and its route for the first supported operation.
 /// Namespaces below `scope` in which `acl` grants nothing are treated as missing, so that nobody learns what they contain.
 fn routed(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     scope: &Arc<Namespace>,
     acl: &Acl,
     path: CanonPath,
@@ -364,7 +368,7 @@ fn names(path: &CanonPath, matched: Option<&Matched>) -> Vec<usize> {
     names.unwrap_or_default()
 }
 
-fn test(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn test(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let fields = &call.fields;
     let subject = test_subject(ctx, fields)?;
     let (capability, operation) = requested(fields.text("operation").unwrap_or("read"))?;
@@ -520,7 +524,7 @@ fn allows(acl: &Acl, path: &str, capability: Capability) -> bool {
 }
 
 /// Whose rights to test.
-fn test_subject(ctx: &mut Context<'_>, fields: &Fields) -> Result<Subject, Refusal> {
+fn test_subject(ctx: &mut SysContext<'_>, fields: &Fields) -> Result<Subject, Refusal> {
     let accessor = fields.text("accessor").unwrap_or_default();
     let entity = fields.text("entity").unwrap_or_default();
     let named = fields.texts("policies").unwrap_or_default();
@@ -604,7 +608,7 @@ fn shown_rule((policy, rule): (&str, &Rule)) -> Json {
     })
 }
 
-fn access(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn access(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let path = parse_path("path", call.param("path"))?;
     let mut data = match who(ctx, path)? {
         ControlFlow::Break(data) => data,
@@ -632,7 +636,7 @@ fn access(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 /// The policies that apply to a path, and the tokens, entities and groups that have them. Continues as
 /// [`tokens::search`] does.
 pub(crate) fn who(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     path: CanonPath,
 ) -> Result<ControlFlow<Object, Reply>, Refusal> {
     let any = [Operation::Read, Operation::Write, Operation::List];
@@ -687,7 +691,7 @@ pub(crate) fn who(
 
 /// What a stored policy grants on a path, given with its [`names`]; `None` if no rule matches. Templates count as wildcards.
 fn policy_on(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     name: &str,
     (path, names): (&CanonPath, &[usize]),
 ) -> Result<Option<Json>, Refusal> {

@@ -18,8 +18,8 @@ use holdfast_access::{
     lint_policy, parse_policy, policies, tokens, versioned_mounts,
 };
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Guard, Identity, Method, Object, Operation, Refusal, Reply,
-    Route, mounts, normal_name,
+    Call, Field, FieldKind, Guard, Identity, Object, Operation, Refusal, Reply, Route, SysContext,
+    SysMethod, mounts, normal_name,
 };
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
@@ -54,11 +54,11 @@ pub(super) const ROUTE: Route = Route::new(
             "The new policy in HCL or JSON. Without it, the response is about deleting the policy.",
         ),
     ],
-    &[Method::query(preview)],
+    &[SysMethod::query(preview)],
 )
 .guard(Guard::AnyToken);
 
-fn preview(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn preview(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let caller = ctx.caller.ok_or(Refusal::Denied)?;
     let acl = acl_of_caller(ctx.txn, caller, ctx.namespace_path)?;
     let insight = Insight::of(acl);
@@ -111,7 +111,7 @@ fn preview(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn lint(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     acl: &Acl,
     text: &str,
     policy: &Policy,
@@ -162,7 +162,7 @@ impl Preview {
     /// What changes for somebody with these other policies. Without a subject, templates count as wildcards.
     fn compare(
         &mut self,
-        ctx: &mut Context<'_>,
+        ctx: &mut SysContext<'_>,
         names: &[String],
         subject: Option<&Subject>,
     ) -> Result<Option<Vec<Json>>, Refusal> {
@@ -213,7 +213,7 @@ impl Preview {
         }
     }
 
-    fn examine(&mut self, ctx: &mut Context<'_>) -> Result<(), Refusal> {
+    fn examine(&mut self, ctx: &mut SysContext<'_>) -> Result<(), Refusal> {
         let (acl, path) = (&self.insight.acl, "sys/access/*");
         if !(allows(acl, path, Capability::Read) && acl.has_sudo(path)) {
             self.gap(
@@ -227,7 +227,7 @@ impl Preview {
     }
 
     /// The groups and entities that have the policy, and the members of these groups.
-    fn identities(&mut self, ctx: &mut Context<'_>) -> Result<(), Refusal> {
+    fn identities(&mut self, ctx: &mut SysContext<'_>) -> Result<(), Refusal> {
         let wanted = [self.name.to_string()];
         let mut is_all = true;
         let found =
@@ -282,7 +282,7 @@ impl Preview {
     }
 
     /// A group as its route shows it. `None` if the caller may not read it.
-    fn group(&mut self, ctx: &mut Context<'_>, id: &str) -> Result<Option<Object>, Refusal> {
+    fn group(&mut self, ctx: &mut SysContext<'_>, id: &str) -> Result<Option<Object>, Refusal> {
         let path = super::parse_path("id", &format!("identity/group/id/{id}"))?;
         let found = mounts::find(ctx.txn, ctx.namespace, &path)?;
         let (mount, rest) = found.ok_or(Refusal::Internal("no identity mount"))?;
@@ -298,7 +298,7 @@ impl Preview {
     }
 
     /// The users and roles of auth methods, each with the policies that it gives to tokens.
-    fn logins(&mut self, ctx: &mut Context<'_>) -> Result<(), Refusal> {
+    fn logins(&mut self, ctx: &mut SysContext<'_>) -> Result<(), Refusal> {
         let name = self.name.to_string();
         let mut all = policies::list(ctx.txn, ctx.namespace)?;
         if all.len() > super::POLICIES_MAX {
@@ -322,7 +322,7 @@ impl Preview {
         Ok(())
     }
 
-    fn tokens(&mut self, ctx: &mut Context<'_>) -> Result<(), Refusal> {
+    fn tokens(&mut self, ctx: &mut SysContext<'_>) -> Result<(), Refusal> {
         let name = self.name.to_string();
         let has_it = |record: &TokenRecord| record.policies.contains(&name);
         let mut is_all = true;

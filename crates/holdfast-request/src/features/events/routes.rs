@@ -3,8 +3,8 @@
 use crate::base::index;
 use holdfast_access::{Capability, acl_of_caller};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, FollowUp, InlineAuth, Method, Refusal, Reply, Route,
-    Subscription,
+    Call, Field, FieldKind, FollowUp, InlineAuth, Refusal, Reply, Route, Subscription, SysContext,
+    SysMethod,
 };
 
 /// Maximum total size in bytes of the filters of an event subscription. A node keeps thousands in
@@ -53,10 +53,10 @@ pub(crate) static ROUTES: &[Route] = &[Route::new(
         Field::refused("filter", FieldKind::Text, "\"\"", "Use `path` and the event type.").public()
             .in_query(),
     ],
-    &[Method::read(subscribe)],
+    &[SysMethod::read(subscribe)],
 )];
 
-fn subscribe(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn subscribe(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let caller = ctx.caller.ok_or(Refusal::Denied)?;
     let invalid = |text: &str| Err(Refusal::Invalid(text.to_owned()));
     let event_type = call.param("type");
@@ -102,7 +102,7 @@ fn subscribe(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 /// The index after which events are sent. `None` if the given one is not from the cluster's present history.
-fn after(ctx: &Context<'_>, call: &Call) -> Result<Option<u64>, Refusal> {
+fn after(ctx: &SysContext<'_>, call: &Call) -> Result<Option<u64>, Refusal> {
     let now = ctx.txn.index();
     let header = ctx.client.headers.get("x-vault-index");
     let header = header.and_then(|value| value.to_str().ok());

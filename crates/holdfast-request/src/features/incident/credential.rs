@@ -4,7 +4,7 @@ use crate::features::capabilities::logins;
 use holdfast_access::{Acl, TokenRecord, acl_with, tokens};
 use holdfast_barrier::{Bounded, Txn};
 use holdfast_contract::{
-    Alias, Context, Fields, MountEntry, Namespace, Refusal, Reply, mounts, namespaces,
+    Alias, Fields, MountEntry, Namespace, Refusal, Reply, SysContext, mounts, namespaces,
 };
 use holdfast_types::limits::PATH_BYTES_MAX;
 use holdfast_types::{CanonPath, NamespaceId};
@@ -95,8 +95,8 @@ pub(super) struct Engine {
 
 impl Engine {
     /// A context on this mount.
-    pub(super) fn context<'b>(&'b self, ctx: &'b mut Context<'_>) -> Context<'b> {
-        Context {
+    pub(super) fn context<'b>(&'b self, ctx: &'b mut SysContext<'_>) -> SysContext<'b> {
+        SysContext {
             namespace: self.namespace.id,
             namespace_path: &self.namespace.path,
             ..ctx.on_mount(&self.mount)
@@ -112,7 +112,7 @@ impl Selected {
         }
     }
 
-    pub(super) fn find(ctx: &mut Context<'_>, fields: &Fields) -> Result<Self, Refusal> {
+    pub(super) fn find(ctx: &mut SysContext<'_>, fields: &Fields) -> Result<Self, Refusal> {
         let text = |name| fields.text(name).filter(|text| !text.is_empty());
         let accessor = text("accessor");
         match (accessor, text("token"), text("entity"), text("path")) {
@@ -130,7 +130,7 @@ impl Selected {
     }
 }
 
-fn with_accessor(ctx: &mut Context<'_>, accessor: &str) -> Result<Selected, Refusal> {
+fn with_accessor(ctx: &mut SysContext<'_>, accessor: &str) -> Result<Selected, Refusal> {
     if let Some(key) = tokens::key_of_accessor(ctx.txn, ctx.namespace, accessor)? {
         return of_token(ctx, key);
     }
@@ -141,7 +141,7 @@ fn with_accessor(ctx: &mut Context<'_>, accessor: &str) -> Result<Selected, Refu
     Err(Refusal::field("accessor", text))
 }
 
-fn with_text(ctx: &mut Context<'_>, token: &str) -> Result<Selected, Refusal> {
+fn with_text(ctx: &mut SysContext<'_>, token: &str) -> Result<Selected, Refusal> {
     let key = tokens::key(ctx.txn, token);
     let Some(record) = tokens::find(ctx, token)? else {
         let open = super::open::of_token(ctx, &key)?;
@@ -161,7 +161,7 @@ fn with_text(ctx: &mut Context<'_>, token: &str) -> Result<Selected, Refusal> {
     Err(Refusal::field("token", text))
 }
 
-fn of_token(ctx: &mut Context<'_>, key: String) -> Result<Selected, Refusal> {
+fn of_token(ctx: &mut SysContext<'_>, key: String) -> Result<Selected, Refusal> {
     let mut complete = true;
     let tokens =
         tokens::with_descendants(ctx.txn, vec![key.clone()], TOKENS_MAX)?.reported(&mut complete);
@@ -183,7 +183,7 @@ fn of_token(ctx: &mut Context<'_>, key: String) -> Result<Selected, Refusal> {
     Ok(Selected::Credential(credential))
 }
 
-fn of_entity(ctx: &mut Context<'_>, id: &str) -> Result<Selected, Refusal> {
+fn of_entity(ctx: &mut SysContext<'_>, id: &str) -> Result<Selected, Refusal> {
     let found = holdfast_identity::find(ctx.txn, ctx.namespace, id)?;
     let Some((identity, disabled)) = found else {
         return Err(Refusal::field("entity", "is not the id of an entity"));
@@ -234,7 +234,7 @@ fn is_granted(acl: &Acl, path: &str, wanted: &[&str]) -> bool {
 
 impl Credential {
     /// Finds the rights of all tokens.
-    fn find_rights(&mut self, ctx: &mut Context<'_>) -> Result<(), Refusal> {
+    fn find_rights(&mut self, ctx: &mut SysContext<'_>) -> Result<(), Refusal> {
         let rights = |record: &Arc<TokenRecord>| {
             let policies = record.policies.clone();
             (record.namespace, record.entity_id.clone(), policies)
@@ -248,7 +248,7 @@ impl Credential {
     }
 
     /// Adds what a login would grant, because expired tokens and batch tokens have no records.
-    fn add_logins(&mut self, ctx: &mut Context<'_>, aliases: &[Alias]) -> Result<(), Refusal> {
+    fn add_logins(&mut self, ctx: &mut SysContext<'_>, aliases: &[Alias]) -> Result<(), Refusal> {
         let id = self.id.clone();
         for mount in mounts::committed_within(ctx.txn, ctx.namespace, "auth/")? {
             let is_from_it = |record: &Arc<TokenRecord>| {
@@ -272,7 +272,7 @@ impl Credential {
 
     fn add_rights(
         &mut self,
-        ctx: &mut Context<'_>,
+        ctx: &mut SysContext<'_>,
         namespace: NamespaceId,
         entity: &str,
         policies: &[String],
@@ -323,7 +323,10 @@ impl Credential {
     }
 
     /// The secrets engines that the credential may reach, in the request's namespace and those below it, sorted by path.
-    pub(super) fn engines(&self, ctx: &mut Context<'_>) -> Result<Bounded<Vec<Engine>>, Refusal> {
+    pub(super) fn engines(
+        &self,
+        ctx: &mut SysContext<'_>,
+    ) -> Result<Bounded<Vec<Engine>>, Refusal> {
         let mut next = namespaces::all_below(ctx.txn, ctx.namespace)?;
         next.push(ctx.namespace);
         let (mut engines, mut examined) = (Vec::new(), 0);

@@ -9,28 +9,28 @@ mod open;
 mod reach;
 mod report;
 
-use holdfast_contract::{Field, FieldKind, Guard, Method, Route};
+use holdfast_contract::{Field, FieldKind, Guard, Route, SysMethod};
 
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "incident/reach",
         "Shows the tokens and leases of a credential, and the secrets it can read that can be rotated automatically.",
         &[ACCESSOR, TOKEN, ENTITY, PATH],
-        &[Method::query(reach::reach)],
+        &[SysMethod::query(reach::reach)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "incident/stored",
         "Lists the secrets that a credential can read and that must be rotated manually.",
         &[ACCESSOR, TOKEN, ENTITY, AFTER, SINCE],
-        &[Method::query(reach::stored)],
+        &[SysMethod::query(reach::stored)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "incident/open",
         "Lists the open incidents.",
         &[],
-        &[Method::list(open::list)],
+        &[SysMethod::list(open::list)],
     )
     .guard(Guard::Sudo),
     Route::new(
@@ -38,9 +38,9 @@ pub(crate) static ROUTES: &[Route] = &[
         "Shows the remediation status of a leaked credential, adds a plan, or closes the incident.",
         &[ID, TOKEN, SECRETS, LEASES, BY_HAND, COMPLETE, CONTAINED],
         &[
-            Method::read(open::read),
-            Method::write(open::write),
-            Method::delete(open::close),
+            SysMethod::read(open::read),
+            SysMethod::write(open::write),
+            SysMethod::delete(open::close),
         ],
     )
     .guard(Guard::Sudo),
@@ -48,7 +48,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "incident/report-key",
         "Shows the public key that verifies incident reports.",
         &[],
-        &[Method::read(report::key)],
+        &[SysMethod::read(report::key)],
     ),
     Route::new(
         "incident/sign",
@@ -58,7 +58,7 @@ pub(crate) static ROUTES: &[Route] = &[
                 .public()
                 .required(),
         ],
-        &[Method::query(report::sign)],
+        &[SysMethod::query(report::sign)],
     )
     .guard(Guard::Sudo),
 ];

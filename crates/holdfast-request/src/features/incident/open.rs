@@ -2,7 +2,9 @@
 
 use super::reach::{LEASES_MAX, SECRETS_MAX, find_engine, rotations, show_lease, show_rotation};
 use holdfast_barrier::{Name, ScanGuard, Stored};
-use holdfast_contract::{Call, Context, Refusal, Replacement, Reply, RotationStatus, namespaces};
+use holdfast_contract::{
+    Call, Refusal, Replacement, Reply, RotationStatus, SysContext, namespaces,
+};
 use holdfast_lease::{LeaseId, leases};
 use holdfast_types::limits::{PATH_BYTES_MAX, RECORD_PLAINTEXT_BYTES_MAX};
 use holdfast_types::rfc3339;
@@ -42,17 +44,17 @@ impl Stored for Incident {
     const VERSION: u8 = 1;
 }
 
-fn all(ctx: &Context<'_>) -> Name {
+fn all(ctx: &SysContext<'_>) -> Name {
     Name::new(ctx.namespace, Class::Config).with("incident")
 }
 
-pub(super) fn load(ctx: &mut Context<'_>, id: &str) -> Result<Option<Arc<Incident>>, Refusal> {
+pub(super) fn load(ctx: &mut SysContext<'_>, id: &str) -> Result<Option<Arc<Incident>>, Refusal> {
     let name = all(ctx).with(id);
     Ok(ctx.txn.load(&name)?)
 }
 
 /// The id of the incident that was opened with a token's text.
-pub(super) fn of_token(ctx: &mut Context<'_>, key: &str) -> Result<Option<String>, Refusal> {
+pub(super) fn of_token(ctx: &mut SysContext<'_>, key: &str) -> Result<Option<String>, Refusal> {
     let all = all(ctx);
     let found = ctx
         .txn
@@ -62,13 +64,13 @@ pub(super) fn of_token(ctx: &mut Context<'_>, key: &str) -> Result<Option<String
     Ok(found.map(|(id, _)| id))
 }
 
-pub(super) fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+pub(super) fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let all = all(ctx);
     let found = ctx.txn.list(&all, ScanGuard::PointInTime)?.into_iter();
     Reply::keys(found.map(|child| child.segment).collect())
 }
 
-pub(super) fn close(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn close(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = all(ctx).with(id(call)?);
     ctx.txn.delete(&name)?;
     Ok(Reply::none())
@@ -82,7 +84,7 @@ fn id(call: &Call) -> Result<&str, Refusal> {
     Ok(id)
 }
 
-pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (id, fields) = (id(call)?, &call.fields);
     let known = load(ctx, id)?;
     let incident = if fields.boolean("contained") == Some(true) {
@@ -148,7 +150,7 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
 /// The current state of the secrets at some paths that are changed regularly, with the path of their mount. Paths that no
 /// longer exist are left out.
 fn statuses(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     paths: &[String],
 ) -> Result<BTreeMap<String, (String, RotationStatus)>, Refusal> {
     let mut found = BTreeMap::new();
@@ -173,7 +175,7 @@ fn statuses(
     Ok(found)
 }
 
-pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let id = id(call)?;
     let incident = load(ctx, id)?.ok_or(Refusal::NotFound)?;
     let secret = |(mount, status): &(String, RotationStatus)| {
@@ -218,7 +220,7 @@ pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
 }
 
 /// A lease that still exists.
-fn lease(ctx: &mut Context<'_>, id: &str) -> Result<Option<LeakedLease>, Refusal> {
+fn lease(ctx: &mut SysContext<'_>, id: &str) -> Result<Option<LeakedLease>, Refusal> {
     let own = namespaces::by_id(ctx.txn, ctx.namespace)?;
     let own = own.ok_or(Refusal::Internal("unknown namespace"))?;
     let Ok(path) = CanonPath::parse(id) else {
@@ -254,7 +256,11 @@ fn show_stored(path: &str, replacement: Replacement) -> ManualRotation {
     }
 }
 
-fn replacement(ctx: &mut Context<'_>, path: &str, leaked_ms: u64) -> Result<Replacement, Refusal> {
+fn replacement(
+    ctx: &mut SysContext<'_>,
+    path: &str,
+    leaked_ms: u64,
+) -> Result<Replacement, Refusal> {
     let Ok(canon) = CanonPath::parse(path) else {
         return Ok(Replacement::Missing);
     };

@@ -4,7 +4,7 @@ use super::credential::{Credential, Engine, Selected};
 use crate::features::capabilities;
 use holdfast_barrier::{Bounded, TxnError};
 use holdfast_contract::{
-    Call, Context, Refusal, Replacement, Reply, RotationStatus, StoredSecret, mounts, namespaces,
+    Call, Refusal, Replacement, Reply, RotationStatus, StoredSecret, SysContext, mounts, namespaces,
 };
 use holdfast_lease::leases;
 use holdfast_types::rfc3339;
@@ -25,7 +25,7 @@ pub(super) const SECRETS_MAX: usize = 10_000;
 /// Number of stored secrets after which a page ends. It contains the whole list of its last mount.
 const STORED_PAGE: usize = 10_000;
 
-pub(super) fn reach(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn reach(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     match Selected::find(ctx, &call.fields)? {
         Selected::Open { id, tokens } => {
             let tokens = tokens
@@ -44,7 +44,7 @@ pub(super) fn reach(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     }
 }
 
-fn of_credential(ctx: &mut Context<'_>, credential: &Credential) -> Result<Reply, Refusal> {
+fn of_credential(ctx: &mut SysContext<'_>, credential: &Credential) -> Result<Reply, Refusal> {
     let mut complete = credential.complete;
     let engines = credential.engines(ctx)?.reported(&mut complete);
     let mut secrets = Vec::new();
@@ -99,7 +99,7 @@ fn of_credential(ctx: &mut Context<'_>, credential: &Credential) -> Result<Reply
     Ok(Reply::json(response(&reach, more)))
 }
 
-fn planned(ctx: &Context<'_>, engine: &Engine, status: &RotationStatus) -> RotatedSecret {
+fn planned(ctx: &SysContext<'_>, engine: &Engine, status: &RotationStatus) -> RotatedSecret {
     let kind = engine.mount.kind(ctx.kinds);
     RotatedSecret {
         partly: Some(kind.is_some_and(|kind| kind.stored.is_some())),
@@ -109,7 +109,7 @@ fn planned(ctx: &Context<'_>, engine: &Engine, status: &RotationStatus) -> Rotat
 
 /// The state of the secrets of an engine that are changed regularly.
 pub(super) fn rotations(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     engine: &Engine,
 ) -> Result<Vec<RotationStatus>, Refusal> {
     let list = engine.mount.kind(ctx.kinds).and_then(|kind| kind.rotations);
@@ -140,7 +140,7 @@ pub(super) fn show_lease(below: &str, id: &str) -> LeakedLease {
 }
 
 fn leases_of(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     credential: &Credential,
 ) -> Result<Bounded<Vec<LeakedLease>>, Refusal> {
     let (mut shown, mut is_all) = (Vec::new(), true);
@@ -167,7 +167,7 @@ fn leases_of(
 
 /// The path of the mount's namespace within the request's, and the mount's path within its namespace.
 fn mount_of_lease(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     namespace: NamespaceId,
     mount: MountId,
 ) -> Result<Option<(String, String)>, Refusal> {
@@ -182,7 +182,7 @@ fn mount_of_lease(
 }
 
 /// Who can read the secret at a path, the leases below it, and how it is changed.
-fn of_path(ctx: &mut Context<'_>, path: &str) -> Result<Reply, Refusal> {
+fn of_path(ctx: &mut SysContext<'_>, path: &str) -> Result<Reply, Refusal> {
     let canon = CanonPath::parse(path).map_err(|why| Refusal::field("path", &why.to_string()))?;
     let Some((engine, rest)) = find_engine(ctx, &canon)? else {
         return Err(Refusal::field("path", "is not below a secrets engine"));
@@ -230,7 +230,7 @@ fn of_path(ctx: &mut Context<'_>, path: &str) -> Result<Reply, Refusal> {
 
 /// The secrets engine of a path, and the path within it.
 pub(super) fn find_engine(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     path: &CanonPath,
 ) -> Result<Option<(Engine, String)>, Refusal> {
     let own = namespaces::by_id(ctx.txn, ctx.namespace)?;
@@ -252,7 +252,7 @@ pub(super) fn find_engine(
     Ok(Some((engine, rest.as_str().to_owned())))
 }
 
-pub(super) fn stored(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn stored(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let credential = match Selected::find(ctx, &call.fields)? {
         Selected::Credential(credential) => credential,
         Selected::Searching(again) => return Ok(*again),
@@ -289,7 +289,7 @@ pub(super) fn stored(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
 }
 
 fn add_stored(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     page: &mut StoredSecretsPage,
     credential: &Credential,
     engine: &Engine,

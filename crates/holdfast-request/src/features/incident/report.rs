@@ -1,14 +1,14 @@
 //! Signatures of reports.
 
-use holdfast_contract::{Call, Context, Refusal, Reply};
+use holdfast_contract::{Call, Refusal, Reply, SysContext};
 use serde_json::json;
 
-pub(super) fn key(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+pub(super) fn key(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let key = holdfast_audit::report_key(ctx.txn.audit_key());
     Ok(Reply::json(json!({ "key": key })))
 }
 
-pub(super) fn sign(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn sign(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     // A tenant could choose any name for the signer.
     ctx.require_root_namespace()?;
     let digest = call.fields.text("digest").unwrap_or_default();

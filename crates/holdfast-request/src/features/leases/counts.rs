@@ -1,7 +1,7 @@
 //! Counts leases, and lists the irrevocable ones. All leases are examined, however many there are.
 
 use holdfast_contract::mount_walk::{MountVisit, MountWalk};
-use holdfast_contract::{Call, Context, Lease, Refusal, Reply};
+use holdfast_contract::{Call, Lease, Refusal, Reply, SysContext};
 use holdfast_lease::leases;
 use holdfast_wire::{FailingLeases, UnrevokedLeases};
 use serde_json::{Value as Json, json};
@@ -82,7 +82,7 @@ fn count_failing(
     Ok(())
 }
 
-pub(super) fn count(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn count(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let total = |counts: &LeaseCounts| counts.values().sum::<usize>();
     match call.fields.text("type") {
         Some("irrevocable") => MountWalk::answer(ctx, call, count_irrevocable, |counts| {
@@ -102,7 +102,7 @@ pub(super) fn count(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     }
 }
 
-pub(super) fn irrevocable(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn irrevocable(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     if call.fields.text("type") != Some("irrevocable") {
         let text = "field \"type\": must be irrevocable";
         return Err(Refusal::NoRoute(text.to_owned()));

@@ -6,7 +6,7 @@
 use crate::features::wrapping;
 use holdfast_access::tokens::{self, no_state};
 use holdfast_contract::{
-    Context, Import, Lease, LeaseState, MountEntry, Refusal, described, mounts,
+    Lease, LeaseState, MountEntry, Refusal, SysContext, SysImport, described, mounts,
 };
 use holdfast_lease::limits::{self, Counted};
 use holdfast_lease::{LeaseId, leases};
@@ -18,8 +18,8 @@ use std::sync::Arc;
 /// In place of the keyed hash of a token that stays in Vault. An empty one means that the lease has ended with its token.
 const NO_TOKEN: &str = "no token";
 
-pub(crate) static IMPORTS: &[Import] = &[
-    Import {
+pub(crate) static IMPORTS: &[SysImport] = &[
+    SysImport {
         name: "lease",
         state: no_state,
         put,
@@ -49,7 +49,10 @@ struct Described {
     _valid_until_ms: u64,
 }
 
-fn locate(ctx: &mut Context<'_>, key: &str) -> Result<Option<(Arc<MountEntry>, LeaseId)>, Refusal> {
+fn locate(
+    ctx: &mut SysContext<'_>,
+    key: &str,
+) -> Result<Option<(Arc<MountEntry>, LeaseId)>, Refusal> {
     let path = CanonPath::parse(key).map_err(|why| Refusal::field("key", &why.to_string()))?;
     let found = mounts::find(ctx.txn, ctx.namespace, &path)?;
     Ok(found.map(|(mount, rest)| {
@@ -61,7 +64,7 @@ fn locate(ctx: &mut Context<'_>, key: &str) -> Result<Option<(Arc<MountEntry>, L
     }))
 }
 
-fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
+fn put(ctx: &mut SysContext<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
     let given: Described = described(data)?;
     let found = locate(ctx, key)?.filter(|(mount, id)| {
         let handlers = mount.kind(ctx.kinds).and_then(|kind| kind.leases);
@@ -112,7 +115,7 @@ fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
 }
 
 /// Only forgets the lease: Vault has revoked its secret.
-fn remove(ctx: &mut Context<'_>, key: &str) -> Result<(), Refusal> {
+fn remove(ctx: &mut SysContext<'_>, key: &str) -> Result<(), Refusal> {
     if let Some((_, id)) = locate(ctx, key)?
         && let Some(lease) = leases::load(ctx.txn, ctx.namespace, &id)?
     {

@@ -1,7 +1,8 @@
 //! Creates the lease for a secret in a response.
 
 use holdfast_contract::{
-    Call, Context, InlineAuth, Lease, LeaseReply, LeaseState, MountEntry, NewLease, Refusal, Reply,
+    Call, InlineAuth, Lease, LeaseReply, LeaseState, MountEntry, NewLease, Refusal, Reply,
+    SysContext,
 };
 use holdfast_lease::limits::{self, Counted};
 use holdfast_lease::{LeaseId, leases};
@@ -13,7 +14,7 @@ const PENDING_MS: u64 = 5 * 60 * 1000;
 /// Creates a lease for the secret in the response. If the secret must be created in another system, the lease is
 /// pending until then, and its ID is returned.
 pub(crate) fn lease(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     new: NewLease,
     call: &Call,
     reply: &mut Reply,

@@ -5,8 +5,8 @@ use super::{issue, tokens};
 use holdfast_barrier::{ScanGuard, Txn};
 use holdfast_contract::mount_walk::CHILD_NAMESPACES;
 use holdfast_contract::{
-    Call, Context, Effect, Field, FieldKind, FollowUp, Guard, Lease, LeaseState, Method,
-    MountEntry, Operation, Refusal, Reply, Route, mounts,
+    Call, Effect, Field, FieldKind, FollowUp, Guard, Lease, LeaseState, MountEntry, Operation,
+    Refusal, Reply, Route, SysContext, SysMethod, mounts,
 };
 use holdfast_lease::{LeaseId, leases};
 use holdfast_types::{CanonPath, MountId};
@@ -67,7 +67,7 @@ const RENEW: Route = Route::new(
     "leases/renew",
     "Renews a lease.",
     &[ID, INCREMENT],
-    &[Method::write(renew)],
+    &[SysMethod::write(renew)],
 );
 const RENEW_IN_PATH: Route = Route {
     pattern: "leases/renew/{id*}",
@@ -78,7 +78,7 @@ const REVOKE: Route = Route::new(
     "leases/revoke",
     "Revokes a lease, if it exists.",
     &[ID, SYNC],
-    &[Method::write(revoke)],
+    &[SysMethod::write(revoke)],
 );
 const REVOKE_IN_PATH: Route = Route {
     pattern: "leases/revoke/{id*}",
@@ -89,14 +89,14 @@ const REVOKE_PREFIX: Route = Route::new(
     "leases/revoke-prefix/{prefix*}",
     "Revokes all leases under a prefix; below `auth/`, all tokens.",
     &[PREFIX, SYNC, COUNT],
-    &[Method::write(revoke_prefix)],
+    &[SysMethod::write(revoke_prefix)],
 )
 .guard(Guard::Sudo);
 const REVOKE_FORCE: Route = Route::new(
     "leases/revoke-force/{prefix*}",
     "Deletes all leases under a prefix without revoking their secrets, for systems that no longer exist.",
     &[PREFIX, REMOVED, COUNT],
-    &[Method::write(revoke_force)],
+    &[SysMethod::write(revoke_force)],
 )
 .guard(Guard::Sudo);
 
@@ -111,7 +111,7 @@ const fn older(pattern: &'static str, route: &Route) -> Route {
 
 /// A policy that denies a path below `sys/leases/` also denies its deprecated form. Such a policy
 /// may be older than that form, and the `default` policy grants `sys/renew`.
-fn check_older(ctx: &Context<'_>, call: &Call) -> Result<(), Refusal> {
+fn check_older(ctx: &SysContext<'_>, call: &Call) -> Result<(), Refusal> {
     let path = call.path.as_str();
     if !path.starts_with("leases/") && (ctx.denies)(&format!("sys/leases/{path}")) {
         return Err(Refusal::Denied);
@@ -124,13 +124,13 @@ pub(crate) static ROUTES: &[Route] = &[
         "leases/lookup",
         "Shows a lease.",
         &[ID],
-        &[Method::query(lookup)],
+        &[SysMethod::query(lookup)],
     ),
     Route::new(
         "leases/lookup/{prefix*}",
         "Lists the leases under a prefix.",
         &[PREFIX],
-        &[Method::list(list)],
+        &[SysMethod::list(list)],
     )
     .guard(Guard::Sudo),
     RENEW,
@@ -149,7 +149,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "leases/tidy",
         "Does nothing. Expired leases are deleted automatically.",
         &[],
-        &[Method::query(tidy)],
+        &[SysMethod::query(tidy)],
     ),
     Route::new(
         "leases/count",
@@ -161,13 +161,13 @@ pub(crate) static ROUTES: &[Route] = &[
             },
             CHILD_NAMESPACES,
         ],
-        &[Method::read(count)],
+        &[SysMethod::read(count)],
     ),
     Route::new(
         "leases",
         "Lists irrevocable leases, whose revocation failed.",
         &[TYPE, CHILD_NAMESPACES],
-        &[Method::new(Operation::Read, Effect::Read, irrevocable)],
+        &[SysMethod::new(Operation::Read, Effect::Read, irrevocable)],
     )
     .guard(Guard::Sudo),
 ];
@@ -177,7 +177,10 @@ fn invalid(text: &str) -> Refusal {
 }
 
 /// The mount of a lease id or prefix, and the path within the mount.
-fn locate(ctx: &mut Context<'_>, text: &str) -> Result<Option<(Arc<MountEntry>, String)>, Refusal> {
+fn locate(
+    ctx: &mut SysContext<'_>,
+    text: &str,
+) -> Result<Option<(Arc<MountEntry>, String)>, Refusal> {
     let path = CanonPath::parse(text.trim_matches('/'))
         .map_err(|why| Refusal::field("lease_id", &why.to_string()))?;
     let found = mounts::find(ctx.txn, ctx.namespace, &path)?;
@@ -205,7 +208,7 @@ fn given_id(call: &Call) -> Result<&str, Refusal> {
 /// A lease with its mount.
 type Found = (Arc<MountEntry>, Arc<Lease>);
 
-fn find_lease(ctx: &mut Context<'_>, id: &str) -> Result<Option<Found>, Refusal> {
+fn find_lease(ctx: &mut SysContext<'_>, id: &str) -> Result<Option<Found>, Refusal> {
     let Some((mount, path)) = locate(ctx, id)? else {
         return Ok(None);
     };
@@ -216,7 +219,7 @@ fn find_lease(ctx: &mut Context<'_>, id: &str) -> Result<Option<Found>, Refusal>
     Ok(leases::load(ctx.txn, ctx.namespace, &id)?.map(|lease| (mount, lease)))
 }
 
-fn lookup(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn lookup(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (id, now_ms) = (given_id(call)?, ctx.stamp_ms());
     let time = |ms: u64| match ms {
         0 => Json::Null,
@@ -248,7 +251,7 @@ fn lookup(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     })))
 }
 
-fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let prefix = call.param("prefix");
     if tokens::is_of_tokens(prefix) {
         return tokens::list(ctx, &format!("{prefix}/"), Vec::new());
@@ -281,7 +284,7 @@ fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Reply::keys(keys)
 }
 
-fn renew(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn renew(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     check_older(ctx, call)?;
     let id = given_id(call)?;
     if tokens::is_of_tokens(id) && tokens::find(ctx, id)?.is_some() {
@@ -337,7 +340,7 @@ fn waits(call: &Call) -> bool {
     call.fields.boolean("sync").unwrap_or(true)
 }
 
-fn revoke(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn revoke(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     check_older(ctx, call)?;
     let id = given_id(call)?;
     let mut reply = Reply::none();
@@ -374,7 +377,7 @@ fn given_prefix(call: &Call) -> Result<&str, Refusal> {
 }
 
 /// The mounts that can have leases below a prefix, each with the path within it.
-fn places(ctx: &mut Context<'_>, prefix: &str) -> Result<Vec<(MountId, String)>, Refusal> {
+fn places(ctx: &mut SysContext<'_>, prefix: &str) -> Result<Vec<(MountId, String)>, Refusal> {
     let found = match locate(ctx, prefix)? {
         Some(found) => vec![found],
         None => {
@@ -390,7 +393,10 @@ fn places(ctx: &mut Context<'_>, prefix: &str) -> Result<Vec<(MountId, String)>,
 }
 
 /// Like [`places`], for removed mounts that still have leases.
-fn removed_places(ctx: &mut Context<'_>, prefix: &str) -> Result<Vec<(MountId, String)>, Refusal> {
+fn removed_places(
+    ctx: &mut SysContext<'_>,
+    prefix: &str,
+) -> Result<Vec<(MountId, String)>, Refusal> {
     let prefix = format!("{prefix}/");
     let mut found = Vec::new();
     for mount in mounts::removed(ctx.txn, ctx.namespace)? {
@@ -404,7 +410,7 @@ fn removed_places(ctx: &mut Context<'_>, prefix: &str) -> Result<Vec<(MountId, S
 }
 
 /// The warning for a path without mounts, except removed ones.
-fn no_mount(ctx: &mut Context<'_>, prefix: &str) -> Result<&'static str, Refusal> {
+fn no_mount(ctx: &mut SysContext<'_>, prefix: &str) -> Result<&'static str, Refusal> {
     Ok(match removed_places(ctx, prefix)?.is_empty() {
         true => NO_MOUNT,
         false => "the secrets engine is disabled, and the cluster removes its secrets",
@@ -413,7 +419,7 @@ fn no_mount(ctx: &mut Context<'_>, prefix: &str) -> Result<&'static str, Refusal
 
 /// Up to `limit` leases in these places for which `wanted` returns true.
 fn some_leases(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     places: &[(MountId, String)],
     limit: usize,
     wanted: impl Fn(&Lease) -> bool,
@@ -438,7 +444,7 @@ fn some_leases(
     Ok(found)
 }
 
-fn revoke_prefix(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn revoke_prefix(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     check_older(ctx, call)?;
     let now_ms = ctx.now_ms();
     // Also those whose revocation failed too often.
@@ -467,7 +473,7 @@ fn revoke_prefix(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(counted(call, reply, count))
 }
 
-fn revoke_force(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn revoke_force(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     check_older(ctx, call)?;
     let prefix = given_prefix(call)?;
     let only_removed = call.fields.boolean("removed") == Some(true);
@@ -497,7 +503,7 @@ fn revoke_force(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "the signature of every handler")]
-fn tidy(_: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn tidy(_: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let reply = Reply {
         status: Some(202),
         ..Reply::none()

@@ -3,7 +3,7 @@
 
 use holdfast_access::token_leases::{PAGE, TokenLease, TokenLeases};
 use holdfast_barrier::TxnError;
-use holdfast_contract::{Context, Refusal, Reply};
+use holdfast_contract::{Refusal, Reply, SysContext};
 use holdfast_types::limits::{LIST_KEYS_MAX, TXN_WRITES_MAX};
 use std::collections::BTreeSet;
 
@@ -25,14 +25,14 @@ pub(super) fn is_of_tokens(path: &str) -> bool {
     path.split('/').next() == Some("auth")
 }
 
-pub(super) fn find(ctx: &mut Context<'_>, id: &str) -> Result<Option<TokenLease>, Refusal> {
+pub(super) fn find(ctx: &mut SysContext<'_>, id: &str) -> Result<Option<TokenLease>, Refusal> {
     Ok(TokenLeases::of(ctx.txn, ctx.namespace)?.find(ctx.txn, id)?)
 }
 
 /// Lists the names directly below a prefix, together with `others`. The prefix is empty, or ends
 /// in a slash.
 pub(super) fn list(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     prefix: &str,
     others: Vec<String>,
 ) -> Result<Reply, Refusal> {
@@ -59,7 +59,10 @@ pub(super) fn list(
 }
 
 /// Revokes the next tokens below a prefix, with their descendants. Also returns their number.
-pub(super) fn revoke_below(ctx: &mut Context<'_>, prefix: &str) -> Result<(Reply, usize), Refusal> {
+pub(super) fn revoke_below(
+    ctx: &mut SysContext<'_>,
+    prefix: &str,
+) -> Result<(Reply, usize), Refusal> {
     let mut search = ctx.progress::<Search>().unwrap_or_default();
     // The first part may write nothing, and would then move past a token that older state lacks.
     if !ctx.txn.is_linearizable() {

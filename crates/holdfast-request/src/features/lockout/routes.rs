@@ -3,8 +3,8 @@
 use crate::features::lockout;
 use holdfast_barrier::ScanGuard;
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Guard, Lockout, Method, MountEntry, Refusal, Reply, Route,
-    mounts,
+    Call, Field, FieldKind, Guard, Lockout, MountEntry, Refusal, Reply, Route, SysContext,
+    SysMethod, mounts,
 };
 use serde_json::json;
 
@@ -23,14 +23,14 @@ pub(crate) static ROUTES: &[Route] = &[
         "locked-users",
         "Lists the locked-out users of each auth method.",
         &[MOUNT],
-        &[Method::read(list)],
+        &[SysMethod::read(list)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "locked-users/{mount_accessor}/unlock/{alias_identifier}",
         "Unlocks a locked-out user.",
         &[MOUNT.in_path(), USER],
-        &[Method::write(unlock)],
+        &[SysMethod::write(unlock)],
     )
     .guard(Guard::Sudo),
 ];
@@ -41,7 +41,7 @@ fn has_lockouts(mount: &MountEntry) -> bool {
     mount.is_auth() || mount.id == mounts::IDENTITY
 }
 
-fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let wanted = call.fields.text("mount_accessor").unwrap_or_default();
     let mut shown = Vec::new();
     let mut total = 0;
@@ -80,7 +80,7 @@ fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     ))
 }
 
-fn unlock(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn unlock(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let accessor = call.param("mount_accessor");
     let all = mounts::all(ctx.txn, ctx.namespace)?;
     let mount = all

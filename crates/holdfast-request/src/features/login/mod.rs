@@ -8,8 +8,8 @@ use crate::features::lockout;
 use holdfast_access::{add_identity_policies, auth_reply, create_login_token};
 use holdfast_barrier::Txn;
 use holdfast_contract::{
-    AuthReply, Context, Identified, Identity, InlineAuth, Login, MountEntry, MountTokenType,
-    Refusal, Reply, TokenType,
+    AuthReply, Identified, Identity, InlineAuth, Login, MountEntry, MountTokenType, Refusal, Reply,
+    SysContext, TokenType,
 };
 use holdfast_identity::Codes;
 use holdfast_types::limits::REQUEST_TIME_MS_MAX;
@@ -22,7 +22,7 @@ const _: () = assert!(REQUEST_TIME_MS_MAX < INLINE_TTL_S * 1000);
 
 /// Creates the token of a login, unless it still needs MFA codes.
 pub(crate) fn token(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     login: Login,
     path: &CanonPath,
     codes: &Codes,
@@ -85,7 +85,7 @@ fn inline_login(mount: &MountEntry, mut login: Login) -> (Cow<'_, MountEntry>, L
 
 /// Completes a response with the entity that has an alias on the mount.
 pub(crate) fn identified(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     alias: String,
     then: Identified,
     reply: &mut Reply,

@@ -2,7 +2,7 @@
 
 use crate::features::login;
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Guard, Issuer, Method, Refusal, Reply, Route, mounts,
+    Call, Field, FieldKind, Guard, Issuer, Refusal, Reply, Route, SysContext, SysMethod, mounts,
 };
 use holdfast_types::CanonPath;
 
@@ -23,11 +23,11 @@ pub(crate) static ROUTES: &[Route] = &[Route::new(
         )
         .required(),
     ],
-    &[Method::write(validate)],
+    &[SysMethod::write(validate)],
 )
 .guard(Guard::Open)];
 
-fn validate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn validate(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let resumed = holdfast_identity::resume_login(ctx, call)?;
     let pending = resumed.pending;
     let Some((mount, false)) = mounts::by_id(ctx.txn, ctx.namespace, pending.mount)? else {

@@ -8,7 +8,7 @@ use super::Run;
 use super::item::{self, Item, Verdict};
 use crate::base::migration;
 use holdfast_barrier::TxnError;
-use holdfast_contract::{Call, Context, Refusal, Reply, Work};
+use holdfast_contract::{Call, Refusal, Reply, SysContext, Work};
 use serde_json::json;
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ struct Progress {
     limit: Option<usize>,
 }
 
-pub(super) fn import(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn import(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     // These would be discarded with those of a refused item.
     if ctx.txn.has_writes() {
         let text = "a migration needs a token without a limit on its uses, and without step-up MFA";
@@ -66,7 +66,7 @@ pub(super) fn import(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
 
 /// Evaluates the items of one transaction.
 fn part(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     run: &Run,
     lines: &[&str],
     progress: &mut Progress,
@@ -103,7 +103,7 @@ fn part(
 }
 
 /// Evaluates as many items as fit into the transaction.
-fn dry_run(ctx: &mut Context<'_>, run: &Run, lines: &[&str]) -> Result<Vec<Verdict>, Refusal> {
+fn dry_run(ctx: &mut SysContext<'_>, run: &Run, lines: &[&str]) -> Result<Vec<Verdict>, Refusal> {
     let mut verdicts = Vec::new();
     for (at, line) in lines.iter().enumerate() {
         let result = evaluate(ctx, run, line, at)?;
@@ -121,7 +121,7 @@ fn dry_run(ctx: &mut Context<'_>, run: &Run, lines: &[&str]) -> Result<Vec<Verdi
 
 /// The outer error ends the request, and the inner one concerns only the item.
 fn evaluate(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     run: &Run,
     line: &str,
     at: usize,

@@ -6,7 +6,7 @@ use super::operator;
 use super::target::{self, Target};
 use crate::base::{migration, outbound};
 use holdfast_barrier::{HmacPurpose, Name, Txn};
-use holdfast_contract::{Context, Refusal, mounts, namespaces};
+use holdfast_contract::{Refusal, SysContext, mounts, namespaces};
 use holdfast_types::MountId;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -58,7 +58,7 @@ pub(super) enum Verdict {
 
 /// After an error, the transaction can contain a part of the item's writes.
 pub(super) fn apply(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     run: &Run,
     item: &Item,
     line: usize,
@@ -75,7 +75,7 @@ pub(super) fn apply(
     };
     let entry = ctx.txn.load::<Entry>(&name)?;
     let entry = entry.filter(|entry| entry.is_in(namespace.id, &mount));
-    let ctx = &mut Context {
+    let ctx = &mut SysContext {
         namespace: namespace.id,
         namespace_path: &namespace.path,
         denies: &|_| false,
@@ -119,7 +119,7 @@ pub(super) fn hash(txn: &Txn, state: Option<&Json>) -> Option<[u8; 32]> {
 }
 
 fn remove(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     run: &Run,
     item: &Item,
     name: &Name,
@@ -146,7 +146,7 @@ fn remove(
 }
 
 /// Whether an item removes or replaces a mount, or removes a namespace, with records that the ledger does not know.
-fn deletes_own_data(ctx: &mut Context<'_>, item: &Item) -> Result<bool, Refusal> {
+fn deletes_own_data(ctx: &mut SysContext<'_>, item: &Item) -> Result<bool, Refusal> {
     if ctx.mount.id != mounts::SYSTEM {
         return Ok(false);
     }
@@ -177,7 +177,7 @@ fn deletes_own_data(ctx: &mut Context<'_>, item: &Item) -> Result<bool, Refusal>
 
 /// The digest for the ledger. A token that came without its auth method gets another one than the item's, so that each
 /// later run sends it again, and makes it renewable once the method has moved.
-fn ledger_digest(ctx: &mut Context<'_>, item: &Item) -> Result<String, Refusal> {
+fn ledger_digest(ctx: &mut SysContext<'_>, item: &Item) -> Result<String, Refusal> {
     let login = &item.data["login"];
     if let Some(path) = login["mount_path"]
         .as_str()
@@ -202,7 +202,7 @@ struct Put<'a> {
 }
 
 impl Put<'_> {
-    fn run(&self, ctx: &mut Context<'_>, run: &Run) -> Result<Verdict, Refusal> {
+    fn run(&self, ctx: &mut SysContext<'_>, run: &Run) -> Result<Verdict, Refusal> {
         let item = self.item;
         let digest = ledger_digest(ctx, item)?;
         let current = (self.entry.as_deref())
@@ -263,7 +263,7 @@ impl Put<'_> {
     /// Returns the warnings.
     fn write(
         &self,
-        ctx: &mut Context<'_>,
+        ctx: &mut SysContext<'_>,
         target: &Target<'_>,
         exists: bool,
     ) -> Result<Vec<String>, Refusal> {
@@ -286,7 +286,7 @@ impl Put<'_> {
 
     fn conflict(
         &self,
-        ctx: &mut Context<'_>,
+        ctx: &mut SysContext<'_>,
         run: &Run,
         target: &Target<'_>,
         state: Option<&Json>,
@@ -326,7 +326,7 @@ impl Put<'_> {
 
 /// Lets items into the mount that an item has written, and holds its rotations and revocations.
 fn mark_mount(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     run: &Run,
     item: &Item,
     before: Option<MountId>,

@@ -4,7 +4,7 @@ use super::item::hash;
 use super::target::{self, Place, Target};
 use crate::base::migration;
 use holdfast_barrier::{HmacPurpose, Name, ScanGuard, Stored, Txn};
-use holdfast_contract::{Call, Context, MountEntry, Refusal, Reply, mounts};
+use holdfast_contract::{Call, MountEntry, Refusal, Reply, SysContext, mounts};
 use holdfast_types::{CanonPath, MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -78,7 +78,7 @@ pub(super) fn name(txn: &Txn, [namespace, mount, import, key]: [&str; 4]) -> Nam
     entries().with(hex::encode(&hash[..16]))
 }
 
-pub(super) fn page(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn page(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let mut cursor = hex::decode(call.fields.text("after").unwrap_or_default())
         .map_err(|_| Refusal::field("after", "is not the `next` of a page"))?;
@@ -124,12 +124,12 @@ pub(super) fn page(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
 
 /// Adds what clients of this cluster have done to a record, and the accessor of a mount.
 fn add_changes(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     (namespace, mount): &Place,
     entry: &Entry,
     shown: &mut Json,
 ) -> Result<(), Refusal> {
-    let ctx = &mut Context {
+    let ctx = &mut SysContext {
         namespace: namespace.id,
         namespace_path: &namespace.path,
         denies: &|_| false,

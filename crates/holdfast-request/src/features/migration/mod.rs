@@ -15,7 +15,9 @@ use crate::base::create_update;
 use crate::base::migration::{self, Migration};
 use crate::base::suspension::{self, LastRun};
 use holdfast_barrier::{FormatGate, Name, ScanGuard, TxnError};
-use holdfast_contract::{Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route};
+use holdfast_contract::{
+    Call, Field, FieldKind, Guard, Refusal, Reply, Route, SysContext, SysMethod,
+};
 use holdfast_types::{Class, NamespaceId, rfc3339};
 use holdfast_wire::{MigrationStatus, response};
 use serde_json::json;
@@ -70,14 +72,14 @@ pub(crate) static ROUTES: &[Route] = &[
         "migration",
         "Shows whether a migration from Vault or OpenBao is unfinished, and which policies the cluster setting `vault_create_update` would affect.",
         &[],
-        &[Method::read(status)],
+        &[SysMethod::read(status)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "migration/import",
         "Imports records for `holdfast migrate`. Access to this route is equivalent to a root token.",
         &IMPORT_FIELDS,
-        &[Method::write(batch::import)],
+        &[SysMethod::write(batch::import)],
     )
     .guard(Guard::Sudo),
     Route::new(
@@ -85,21 +87,21 @@ pub(crate) static ROUTES: &[Route] = &[
         "Lists a page of the items that the unfinished migration has imported.",
         &[Field::new("after", FieldKind::Text, "The `next` of the previous page.").public(),
         Field::new("changes", FieldKind::Boolean, "Also show what was changed in this cluster.").public()],
-        &[Method::read(ledger::page)],
+        &[SysMethod::read(ledger::page)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "migration/policies",
         "Lists the policies that the migration has not imported, and whether the caller has each.",
         &[Field::new("of", FieldKind::Text, "Path of the namespace.").public()],
-        &[Method::read(operator::own_policies)],
+        &[SysMethod::read(operator::own_policies)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "migration/finish",
         "Ends the migration, and starts rotations and revocations on the migrated mounts.",
         &[Field::new("force", FieldKind::Boolean, "End it although its last run was incomplete.").public()],
-        &[Method::write(finish)],
+        &[SysMethod::write(finish)],
     )
     .guard(Guard::Sudo),
 ];
@@ -114,7 +116,7 @@ struct Run {
 
 impl Run {
     /// Checks that the snapshot may follow those that were imported before.
-    fn of(ctx: &mut Context<'_>, call: &Call) -> Result<Self, Refusal> {
+    fn of(ctx: &mut SysContext<'_>, call: &Call) -> Result<Self, Refusal> {
         ctx.require_root_namespace()?;
         if !ctx.txn.supports(FormatGate::VAULT_MIGRATION)? {
             return Err(TxnError::NeedsUpgrade("migration").into());
@@ -158,7 +160,7 @@ impl Run {
     }
 }
 
-fn record_run(ctx: &mut Context<'_>, call: &Call) -> Result<(), Refusal> {
+fn record_run(ctx: &mut SysContext<'_>, call: &Call) -> Result<(), Refusal> {
     let (Some(outcome), Some(caller)) = (call.fields.text("run"), ctx.caller) else {
         return Ok(());
     };
@@ -196,7 +198,7 @@ fn finished_name(source: &str) -> Name {
         .with(source)
 }
 
-fn status(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn status(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let (state, shown) = match migration::load(ctx.txn)? {
         None => ("none", json!({})),
@@ -222,7 +224,7 @@ fn status(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 }
 
 /// The first transaction ends the hold. The work that waited is still due, so the leader finds it.
-fn finish(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn finish(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let Some(known) = migration::load(ctx.txn)? else {
         return Ok(Reply::json(json!({ "finished": false })));

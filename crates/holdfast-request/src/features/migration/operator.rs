@@ -5,12 +5,12 @@ use super::ledger;
 use crate::base::migration;
 use crate::base::request::authenticate_token;
 use holdfast_access::{Capability, PolicyName, acl_of_caller, policies};
-use holdfast_contract::{Call, Context, Object, Refusal, Reply, mounts, namespaces};
+use holdfast_contract::{Call, Object, Refusal, Reply, SysContext, mounts, namespaces};
 use holdfast_types::CanonPath;
 use serde_json::{Value as Json, json};
 
 /// The names of the policies of a namespace that somebody wrote in this cluster, and whether the caller has each.
-pub(super) fn own_policies(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+pub(super) fn own_policies(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let path = call.fields.text("of").unwrap_or_default();
     let mut own = Object::new();
@@ -33,7 +33,7 @@ pub(super) fn own_policies(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, 
     Ok(Reply::json(json!({ "policies": own })))
 }
 
-pub(super) fn has_policy(ctx: &Context<'_>, name: &str) -> bool {
+pub(super) fn has_policy(ctx: &SysContext<'_>, name: &str) -> bool {
     name != "default"
         && ctx
             .caller
@@ -41,7 +41,7 @@ pub(super) fn has_policy(ctx: &Context<'_>, name: &str) -> bool {
 }
 
 /// Refuses an item after whose writes the caller could not go on.
-pub(super) fn check_access(ctx: &mut Context<'_>, item: &Item) -> Result<(), Refusal> {
+pub(super) fn check_access(ctx: &mut SysContext<'_>, item: &Item) -> Result<(), Refusal> {
     let caller = ctx.caller.ok_or(Refusal::Denied)?;
     let may_matter = ["policy", "mount"].contains(&item.import.as_str())
         || item.mount == "identity/" && caller.identity.is_some()
@@ -66,7 +66,7 @@ pub(super) fn check_access(ctx: &mut Context<'_>, item: &Item) -> Result<(), Ref
 /// An MFA enforcement with the source's accessors in place of the types of this cluster's own auth methods, whose users
 /// have not enrolled. `None` for any other item.
 pub(super) fn spare_own_logins(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     item: &Item,
 ) -> Result<Option<Json>, Refusal> {
     if item.import != "mfa-enforcement" {

@@ -2,8 +2,8 @@
 
 use holdfast_barrier::{Txn, TxnError};
 use holdfast_contract::{
-    Call, Context, Effect, FollowUp, Import, Kind, Matched, MountEntry, Namespace, Object,
-    Operation, Refusal, Reply, Rewrite, Run, decode, mounts, namespaces, route_call,
+    Call, Effect, FollowUp, Import, Kind, Matched, MountEntry, Namespace, Object, Operation,
+    Refusal, Reply, Rewrite, Run, SysContext, decode, mounts, namespaces, route_call,
 };
 use holdfast_types::{CanonPath, MountId};
 use serde_json::Value as Json;
@@ -29,7 +29,7 @@ pub(super) enum Target<'a> {
 }
 
 impl<'a> Target<'a> {
-    pub(super) fn of(ctx: &Context<'_>, name: &str, key: &'a str) -> Result<Self, Refusal> {
+    pub(super) fn of(ctx: &SysContext<'_>, name: &str, key: &'a str) -> Result<Self, Refusal> {
         let kind = ctx.mount.kind(ctx.kinds);
         let kind = kind.ok_or(Refusal::Internal("unknown mount kind"))?;
         if !name.is_empty() {
@@ -75,7 +75,7 @@ impl<'a> Target<'a> {
     }
 
     /// `None` if there is no record, or no route that reads it.
-    pub(super) fn state(&self, ctx: &mut Context<'_>) -> Result<Option<Json>, Refusal> {
+    pub(super) fn state(&self, ctx: &mut SysContext<'_>) -> Result<Option<Json>, Refusal> {
         let (kind, path) = match self {
             Self::Import(import, key) => return (import.state)(ctx, key),
             Self::Route(kind, path) => (kind, path),
@@ -99,7 +99,11 @@ impl<'a> Target<'a> {
     }
 
     /// Whether a state shows only defaults, because nobody has written the record.
-    pub(super) fn is_default(&self, ctx: &mut Context<'_>, state: &Json) -> Result<bool, Refusal> {
+    pub(super) fn is_default(
+        &self,
+        ctx: &mut SysContext<'_>,
+        state: &Json,
+    ) -> Result<bool, Refusal> {
         if ctx.mount.is_builtin() {
             return Ok(false);
         }
@@ -114,7 +118,11 @@ impl<'a> Target<'a> {
     }
 
     /// Returns the route's warnings.
-    pub(super) fn put(&self, ctx: &mut Context<'_>, data: &Json) -> Result<Vec<String>, Refusal> {
+    pub(super) fn put(
+        &self,
+        ctx: &mut SysContext<'_>,
+        data: &Json,
+    ) -> Result<Vec<String>, Refusal> {
         match self {
             Self::Import(import, key) => (import.put)(ctx, key, data).map(|()| Vec::new()),
             Self::Route(kind, path) => Ok(run(ctx, &written(kind, path)?, body(data)?)?.warnings),
@@ -122,7 +130,7 @@ impl<'a> Target<'a> {
     }
 
     /// Returns false if the route cannot delete.
-    pub(super) fn remove(&self, ctx: &mut Context<'_>) -> Result<bool, Refusal> {
+    pub(super) fn remove(&self, ctx: &mut SysContext<'_>) -> Result<bool, Refusal> {
         let (kind, path) = match self {
             Self::Import(import, key) => return (import.remove)(ctx, key).map(|()| true),
             Self::Route(kind, path) => (kind, path),
@@ -169,7 +177,7 @@ fn decoded(matched: &Matched, body: Object) -> Result<Call, Refusal> {
 }
 
 /// Runs a route's handler, which must do all its work in this transaction.
-fn run(ctx: &mut Context<'_>, matched: &Matched, body: Object) -> Result<Reply, Refusal> {
+fn run(ctx: &mut SysContext<'_>, matched: &Matched, body: Object) -> Result<Reply, Refusal> {
     if let Run::InTransaction(handler) = matched.method.run {
         let call = decoded(matched, body)?;
         let reply = handler(ctx, &call)?;

@@ -5,8 +5,8 @@ use crate::features::quotas::{self, Grouping, LeaseQuota, Quotas, RateQuota};
 use holdfast_access::tokens;
 use holdfast_barrier::{FormatGate, Txn, TxnError};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Method, MountEntry, Namespace, Refusal, Reply, Route, mounts,
-    namespaces, normal_name,
+    Call, Field, FieldKind, MountEntry, Namespace, Refusal, Reply, Route, SysContext, SysMethod,
+    mounts, namespaces, normal_name,
 };
 use holdfast_lease::limits::{self, Scope};
 use holdfast_types::{CanonPath, NamespaceId};
@@ -133,22 +133,22 @@ pub(crate) static ROUTES: &[Route] = &[
         "quotas/config",
         "Configures the settings that apply to all quotas. A write replaces all of them.",
         &CONFIG,
-        &[Method::read(read_config), Method::write(write_config)],
+        &[SysMethod::read(read_config), SysMethod::write(write_config)],
     ),
     Route::new(
         "quotas/rate-limit",
         "Lists the rate limit quotas.",
         &[],
-        &[Method::list(list_rates)],
+        &[SysMethod::list(list_rates)],
     ),
     Route::new(
         "quotas/rate-limit/{name}",
         "Manages a rate limit quota.",
         &RATE,
         &[
-            Method::read(read_rate),
-            Method::write(write_rate),
-            Method::delete(delete_rate),
+            SysMethod::read(read_rate),
+            SysMethod::write(write_rate),
+            SysMethod::delete(delete_rate),
         ],
     )
     .merges(),
@@ -156,25 +156,25 @@ pub(crate) static ROUTES: &[Route] = &[
         "quotas/lease-count",
         "Lists the lease count quotas.",
         &[],
-        &[Method::list(list_leases)],
+        &[SysMethod::list(list_leases)],
     ),
     Route::new(
         "quotas/lease-count/{name}",
         "Manages a lease count quota.",
         &LEASES,
         &[
-            Method::read(read_leases),
-            Method::write(write_leases),
-            Method::delete(delete_leases),
+            SysMethod::read(read_leases),
+            SysMethod::write(write_leases),
+            SysMethod::delete(delete_leases),
         ],
     ),
 ];
 
-fn load(ctx: &mut Context<'_>) -> Result<Quotas, Refusal> {
+fn load(ctx: &mut SysContext<'_>) -> Result<Quotas, Refusal> {
     Ok((*quotas::load(ctx.txn, ctx.namespace)?).clone())
 }
 
-fn store(ctx: &mut Context<'_>, quotas: &Quotas) -> Result<Reply, Refusal> {
+fn store(ctx: &mut SysContext<'_>, quotas: &Quotas) -> Result<Reply, Refusal> {
     let lengths = [
         quotas.rates.len(),
         quotas.leases.len(),
@@ -219,7 +219,7 @@ impl Target {
 }
 
 /// Finds what a path stands for. It must exist, because a mistyped path would limit nothing.
-fn target(ctx: &mut Context<'_>, given: &str) -> Result<Target, Refusal> {
+fn target(ctx: &mut SysContext<'_>, given: &str) -> Result<Target, Refusal> {
     let own = namespaces::at(ctx.txn, ctx.namespace_path)?.ok_or(Refusal::NotFound)?;
     let path = given.trim().trim_start_matches('/');
     if path.is_empty() {
@@ -272,7 +272,7 @@ fn inheritable(call: &Call, target: &Target, before: Option<bool>) -> Result<boo
     Ok(given.or(before).unwrap_or(default))
 }
 
-fn read_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn read_config(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let quotas = load(ctx)?;
     let is_initial = |paths: &[String]| paths.is_empty() && !quotas.exempt_written;
@@ -289,7 +289,7 @@ fn read_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     })))
 }
 
-fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn write_config(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let mut quotas = load(ctx)?;
     for (name, exempt) in [
@@ -314,7 +314,7 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     store(ctx, &quotas)
 }
 
-fn list_rates(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn list_rates(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let quotas = load(ctx)?;
     Reply::keys(
         quotas
@@ -325,7 +325,7 @@ fn list_rates(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     )
 }
 
-fn read_rate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn read_rate(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let quotas = load(ctx)?;
     let mut rates = quotas.rates.iter();
     let quota = rates.find(|quota| *quota.name == *call.param("name"));
@@ -345,7 +345,7 @@ fn read_rate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     })))
 }
 
-fn write_rate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn write_rate(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut quotas = load(ctx)?;
     let name = name(call)?;
     let known = quotas.rates.iter().position(|quota| *quota.name == *name);
@@ -430,7 +430,7 @@ fn grouping(call: &Call, mut grouping: Grouping) -> Result<Grouping, Refusal> {
     Ok(grouping)
 }
 
-fn delete_rate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn delete_rate(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut quotas = load(ctx)?;
     quotas.group_by.remove(call.param("name"));
     quotas
@@ -439,12 +439,12 @@ fn delete_rate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     store(ctx, &quotas)
 }
 
-fn list_leases(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn list_leases(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let quotas = load(ctx)?;
     Reply::keys(quotas.leases.into_iter().map(|quota| quota.name).collect())
 }
 
-fn read_leases(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn read_leases(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let quotas = load(ctx)?;
     let mut leases = quotas.leases.iter();
     let quota = leases.find(|quota| quota.name == call.param("name"));
@@ -477,7 +477,7 @@ fn read_leases(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn lease_target(
-    ctx: &mut Context<'_>,
+    ctx: &mut SysContext<'_>,
     call: &Call,
     path: &str,
 ) -> Result<(NamespaceId, Scope), Refusal> {
@@ -531,7 +531,7 @@ fn count(txn: &mut Txn, (namespace, scope): (NamespaceId, &Scope)) -> Result<u64
     limits::count(txn, namespace, scope)
 }
 
-fn write_leases(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn write_leases(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut quotas = load(ctx)?;
     let name = name(call)?;
     let known = quotas.leases.iter().position(|quota| quota.name == name);
@@ -568,7 +568,7 @@ fn write_leases(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     store(ctx, &quotas)
 }
 
-fn delete_leases(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn delete_leases(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut quotas = load(ctx)?;
     let found = quotas
         .leases

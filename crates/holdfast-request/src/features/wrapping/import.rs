@@ -4,11 +4,13 @@ use super::{Content, Wrapped};
 use holdfast_access::tokens::{self, no_state};
 use holdfast_access::wrapped_name;
 use holdfast_barrier::Name;
-use holdfast_contract::{AuthReply, Context, Form, Import, LeaseReply, Object, Refusal, described};
+use holdfast_contract::{
+    AuthReply, Form, LeaseReply, Object, Refusal, SysContext, SysImport, described,
+};
 use serde::Deserialize;
 use serde_json::Value as Json;
 
-pub(crate) const RESPONSE: Import = Import {
+pub(crate) const RESPONSE: SysImport = SysImport {
     name: "wrapped response",
     state: no_state,
     put,
@@ -26,7 +28,7 @@ struct Described {
 }
 
 /// `None` if the token has expired, or was unwrapped.
-fn name(ctx: &mut Context<'_>, accessor: &str) -> Result<Option<Name>, Refusal> {
+fn name(ctx: &mut SysContext<'_>, accessor: &str) -> Result<Option<Name>, Refusal> {
     let record = tokens::find_by_accessor(ctx.txn, ctx.namespace, accessor)?;
     if record.is_some_and(|record| record.policies != ["response-wrapping"]) {
         return Err(Refusal::field("key", "belongs to no wrapping token"));
@@ -35,7 +37,7 @@ fn name(ctx: &mut Context<'_>, accessor: &str) -> Result<Option<Name>, Refusal> 
     Ok(key.map(|key| wrapped_name(ctx.namespace, &key)))
 }
 
-fn put(ctx: &mut Context<'_>, accessor: &str, data: &Json) -> Result<(), Refusal> {
+fn put(ctx: &mut SysContext<'_>, accessor: &str, data: &Json) -> Result<(), Refusal> {
     let given: Described = described(data)?;
     let content = Content {
         data: given.data,
@@ -53,7 +55,7 @@ fn put(ctx: &mut Context<'_>, accessor: &str, data: &Json) -> Result<(), Refusal
     Ok(())
 }
 
-fn remove(ctx: &mut Context<'_>, accessor: &str) -> Result<(), Refusal> {
+fn remove(ctx: &mut SysContext<'_>, accessor: &str) -> Result<(), Refusal> {
     if let Some(name) = name(ctx, accessor)? {
         ctx.txn.delete(&name)?;
     }

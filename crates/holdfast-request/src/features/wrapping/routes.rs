@@ -4,8 +4,8 @@ use crate::features::approvals;
 use crate::features::wrapping::{Wrapped, wrap as wrap_reply};
 use holdfast_access::{TokenRecord, find_wrapping_token, revoke_token};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, FollowUp, Guard, Method, Namespace, Refusal, Reply, Route,
-    namespaces,
+    Call, Field, FieldKind, FollowUp, Guard, Namespace, Refusal, Reply, Route, SysContext,
+    SysMethod, namespaces,
 };
 use holdfast_types::NamespaceId;
 use holdfast_types::rfc3339;
@@ -24,14 +24,14 @@ pub(crate) static ROUTES: &[Route] = &[
         "wrapping/wrap",
         "Wraps the given data. Requires the header X-Vault-Wrap-TTL.",
         &[],
-        &[Method::write(wrap)],
+        &[SysMethod::write(wrap)],
     )
     .payload(),
     Route::new(
         "wrapping/unwrap",
         "Returns the wrapped response and revokes the wrapping token.",
         TOKEN,
-        &[Method::write(unwrap)],
+        &[SysMethod::write(unwrap)],
     )
     .guard(Guard::WrappingToken)
     .ignores_namespace(),
@@ -39,7 +39,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "wrapping/lookup",
         "Shows when and by which request a wrapping token was created.",
         TOKEN,
-        &[Method::read(lookup), Method::query(lookup)],
+        &[SysMethod::read(lookup), SysMethod::query(lookup)],
     )
     .guard(Guard::OptionalToken)
     .ignores_namespace(),
@@ -47,7 +47,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "wrapping/rewrap",
         "Rewraps a response in a new wrapping token with the same TTL.",
         TOKEN,
-        &[Method::write(rewrap)],
+        &[SysMethod::write(rewrap)],
     ),
 ];
 
@@ -56,11 +56,11 @@ pub(crate) static CUBBYHOLE_ROUTES: &[&[Route]] = &[&[Route::new(
     "response",
     "Returns the wrapped response as a string, and revokes the wrapping token.",
     &[],
-    &[Method::generate(unwrap_nested)],
+    &[SysMethod::generate(unwrap_nested)],
 )
 .guard(Guard::WrappingToken)]];
 
-fn wrap(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn wrap(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     if ctx.client.wrap_ttl.is_none() {
         let text =
             "endpoint requires response wrapping to be used: set the header X-Vault-Wrap-TTL";
@@ -78,7 +78,7 @@ struct Found {
     content: Option<Arc<Wrapped>>,
 }
 
-fn find(ctx: &mut Context<'_>, call: &Call) -> Result<Found, Refusal> {
+fn find(ctx: &mut SysContext<'_>, call: &Call) -> Result<Found, Refusal> {
     let invalid = || Refusal::Invalid("wrapping token is not valid or does not exist".to_owned());
     let given = call.fields.text("token").map(str::trim);
     let given = given.filter(|token| !token.is_empty());
@@ -105,7 +105,7 @@ fn find(ctx: &mut Context<'_>, call: &Call) -> Result<Found, Refusal> {
 }
 
 /// Whether the token's holder may know the namespace in the path of the request. Requests without one work everywhere.
-fn may_name_namespace(ctx: &mut Context<'_>, home: &Namespace) -> Result<bool, Refusal> {
+fn may_name_namespace(ctx: &mut SysContext<'_>, home: &Namespace) -> Result<bool, Refusal> {
     if ctx.namespace == NamespaceId::ROOT || ctx.namespace == home.id {
         return Ok(true);
     }
@@ -119,7 +119,7 @@ fn may_name_namespace(ctx: &mut Context<'_>, home: &Namespace) -> Result<bool, R
     }
 }
 
-fn unwrap(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn unwrap(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let found = find(ctx, call)?;
     // The wrapping token in the body is valid, but the caller's own token is not.
     if ctx.caller.is_none() {
@@ -136,7 +136,7 @@ fn unwrap(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     content.reply()
 }
 
-fn unwrap_nested(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn unwrap_nested(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut reply = unwrap(ctx, call)?;
     // Only its requester can carry out a request that needed approval. HEAD would lose the response.
     if reply.follow_up.is_some() || ctx.client.is_head {
@@ -146,7 +146,7 @@ fn unwrap_nested(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(reply)
 }
 
-fn lookup(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn lookup(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let found = find(ctx, call)?;
     Ok(Reply::json(json!({
         "creation_path": found.record.path,
@@ -155,7 +155,7 @@ fn lookup(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     })))
 }
 
-fn rewrap(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn rewrap(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let found = find(ctx, call)?;
     let content = found.content.ok_or_else(|| {
         Refusal::Invalid("the request waits for approval, so it has no response yet".to_owned())

@@ -8,8 +8,8 @@ use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD};
 use holdfast_barrier::ShareBackup;
 use holdfast_contract::{
-    Call, CeremonyAction, Context, Effect, Field, FieldKind, Guard, Method, NodeAction, Operation,
-    Refusal, Reply, Route,
+    Call, CeremonyAction, Effect, Field, FieldKind, Guard, Method, NodeAction, Operation, Refusal,
+    Reply, Route, SysContext, SysMethod,
 };
 use serde_json::{Map, Value as Json, json};
 
@@ -106,7 +106,7 @@ pub(crate) static ROUTES: &[Route] = &[
             FieldKind::Text,
             "A key share, in place of a token with sudo.",
         )],
-        &[Method::query(read_transcripts)],
+        &[SysMethod::query(read_transcripts)],
     )
     .guard(Guard::KeyHolder),
     SHOW_ROOT,
@@ -149,7 +149,7 @@ pub(crate) static ROUTES: &[Route] = &[
             Field::new("encoded_token", FieldKind::Text, "The encoded token.").required(),
             Field::new("otp", FieldKind::Text, "The one-time password.").required(),
         ],
-        &[Method::query(decode_token)],
+        &[SysMethod::query(decode_token)],
     )
     .guard(Guard::Open)
     .ignores_namespace(),
@@ -231,8 +231,8 @@ pub(crate) static ROUTES: &[Route] = &[
         "Returns or deletes the backup of the encrypted key shares of the last rekey.",
         &[],
         &[
-            Method::read(read_backup),
-            Method::new(Operation::Delete, Effect::Write, delete_backup),
+            SysMethod::read(read_backup),
+            SysMethod::new(Operation::Delete, Effect::Write, delete_backup),
         ],
     )
     .guard(Guard::Sudo),
@@ -245,7 +245,7 @@ pub(crate) static ROUTES: &[Route] = &[
     .guard(Guard::KeyHolder),
 ];
 
-fn read_backup(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn read_backup(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let backup = ctx.txn.load::<ShareBackup>(&ShareBackup::record())?;
     let Some(backup) = backup else {
@@ -274,14 +274,14 @@ fn read_backup(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     ))
 }
 
-fn delete_backup(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn delete_backup(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     ctx.txn.delete(&ShareBackup::record())?;
     Ok(Reply::none())
 }
 
 /// Needs no state: clients that cannot XOR use it.
-fn decode_token(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn decode_token(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let text = |name| call.fields.text(name).unwrap_or_default();
     let (encoded, otp) = (text("encoded_token"), text("otp"));

@@ -7,7 +7,7 @@ use holdfast_barrier::{
     Barrier, Ceremony, Completed, Contribution, Participant, Share, Task, Transcript, Txn,
     TxnError, Verification,
 };
-use holdfast_contract::{Call, Context, Fields, Refusal, Reply};
+use holdfast_contract::{Call, Fields, Refusal, Reply, SysContext};
 use holdfast_types::rfc3339;
 use serde_json::{Value as Json, json};
 
@@ -152,7 +152,7 @@ fn line(transcript: &Transcript) -> Result<String, Refusal> {
 }
 
 /// `sys/ceremonies/transcripts`: a signed file.
-pub(crate) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+pub(crate) fn read(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let kept = ctx.txn.transcripts()?;
     let lines = kept.iter().map(line).collect::<Result<Vec<_>, _>>()?;

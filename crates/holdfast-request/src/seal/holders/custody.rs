@@ -12,7 +12,7 @@ use holdfast_barrier::{
     Barrier, Ceremony, CeremonyKind, Completed, Custody, FormatGate, HeldKey, HolderContext,
     Participant, SealConfig, ShareSeal, Txn,
 };
-use holdfast_contract::{Call, Context, Fields, Refusal, Reply};
+use holdfast_contract::{Call, Fields, Refusal, Reply, SysContext};
 use holdfast_types::rfc3339;
 use holdfast_wire::{CustodyCounts, HolderCustody, response};
 use serde_json::{Value as Json, json};
@@ -135,7 +135,7 @@ impl Roster {
 }
 
 /// `sys/ceremonies/holders`.
-pub(super) fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+pub(super) fn read(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     Ok(Reply::json(Roster::of(ctx.txn)?.shown()))
 }

@@ -7,6 +7,7 @@ pub(crate) mod requests;
 
 use holdfast_contract::{
     CeremonyAction, Effect, Field, FieldKind, Guard, Method, NodeAction, Operation, Route,
+    SysMethod,
 };
 
 /// The routes without a token. They have a rate limit of their own, in place of quotas.
@@ -62,14 +63,14 @@ pub(crate) static ROUTES: &[Route] = &[
         "ceremonies/holders",
         "Lists the key holders, and when each last proved custody of their share.",
         &[],
-        &[Method::read(custody::read)],
+        &[SysMethod::read(custody::read)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "ceremonies/holders",
         "Lists the key holders for one of them.",
         &[text("key", "A key share, in place of a token with sudo.")],
-        &[Method::query(custody::read)],
+        &[SysMethod::query(custody::read)],
     )
     .guard(Guard::KeyHolder),
 ];

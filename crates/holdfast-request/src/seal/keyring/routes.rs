@@ -1,7 +1,9 @@
 //! `sys/rotate` and `sys/key-status`: the keyring, which encrypts all records.
 
 use crate::seal::keyring::{BATCH_KEY_KEPT_MS, Progress, Schedule};
-use holdfast_contract::{Call, Context, Field, FieldKind, Guard, Method, Refusal, Reply, Route};
+use holdfast_contract::{
+    Call, Field, FieldKind, Guard, Method, Refusal, Reply, Route, SysContext, SysMethod,
+};
 use holdfast_types::format_go_duration;
 use holdfast_types::rfc3339;
 use serde_json::{Value as Json, json};
@@ -28,32 +30,35 @@ const CONFIG: &[Field] = &[
     )
     .public(),
 ];
-const CONFIG_METHODS: &[Method] = &[Method::read(show_schedule), Method::write(set_schedule)];
+const CONFIG_METHODS: &[Method] = &[
+    SysMethod::read(show_schedule),
+    SysMethod::write(set_schedule),
+];
 const CONFIG_HELP: &str = "Configures automatic rotation of the encryption key.";
 const ROTATE_HELP: &str = "Rotates the encryption key: a new key in the keyring encrypts all new records. Older records are re-encrypted in the background.";
 
 pub(crate) static ROUTES: &[Route] = &[
-    Route::new("rotate", ROTATE_HELP, &[], &[Method::write(rotate)]).guard(Guard::Sudo),
-    Route::new("rotate/keyring", ROTATE_HELP, &[], &[Method::write(rotate)]).guard(Guard::Sudo),
+    Route::new("rotate", ROTATE_HELP, &[], &[SysMethod::write(rotate)]).guard(Guard::Sudo),
+    Route::new("rotate/keyring", ROTATE_HELP, &[], &[SysMethod::write(rotate)]).guard(Guard::Sudo),
     Route::new(
         "rotate/root",
         "Rotates the root key, which encrypts the keyring. The key shares stay valid.",
         &[],
-        &[Method::write(rotate_root)],
+        &[SysMethod::write(rotate_root)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "rotate/retired/root-keys",
         "Erases the root keys that rekeys retired. Partial restore from older snapshots then fails.",
         &[],
-        &[Method::delete(erase_root_keys)],
+        &[SysMethod::delete(erase_root_keys)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "rotate/retired/batch-keys",
         "Erases the keys of batch tokens that rekeys retired, which revokes the older batch tokens.",
         &[],
-        &[Method::delete(erase_batch_keys)],
+        &[SysMethod::delete(erase_batch_keys)],
     )
     .guard(Guard::Sudo),
     Route::new("rotate/config", CONFIG_HELP, CONFIG, CONFIG_METHODS),
@@ -62,41 +67,41 @@ pub(crate) static ROUTES: &[Route] = &[
         "rotate/keyring/status",
         "Shows the key terms in the keyring and the progress of re-encryption.",
         &[],
-        &[Method::read(status)],
+        &[SysMethod::read(status)],
     ),
     Route::new(
         "key-status",
         "Shows the term and age of the active encryption key.",
         &[],
-        &[Method::read(key_status)],
+        &[SysMethod::read(key_status)],
     ),
 ];
 
-fn rotate(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn rotate(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     ctx.txn.key_admin().rotate_keyring()?;
     Ok(Reply::none())
 }
 
-fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn rotate_root(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     ctx.txn.key_admin().rotate_root_key()?;
     Ok(Reply::none())
 }
 
-fn erase_root_keys(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn erase_root_keys(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     ctx.txn.key_admin().erase_retired_root_keys()?;
     Ok(Reply::none())
 }
 
-fn erase_batch_keys(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn erase_batch_keys(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     ctx.txn.key_admin().erase_retired_batch_keys(u64::MAX)?;
     Ok(Reply::none())
 }
 
-fn key_status(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn key_status(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let terms = ctx.txn.key_terms();
     let active = terms.last().ok_or(Refusal::Internal("key ring"))?;
@@ -107,7 +112,7 @@ fn key_status(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     })))
 }
 
-fn show_schedule(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn show_schedule(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let schedule = Schedule::load(ctx.txn)?;
     let interval = match schedule.interval_s {
@@ -121,7 +126,7 @@ fn show_schedule(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     })))
 }
 
-fn set_schedule(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+fn set_schedule(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let mut schedule = Schedule::load(ctx.txn)?;
     if let Some(enabled) = call.fields.boolean("enabled") {
@@ -140,7 +145,7 @@ fn set_schedule(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(Reply::none())
 }
 
-fn status(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+fn status(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let terms = ctx.txn.key_terms();
     let in_use = terms.iter().filter(|term| term.is_in_use());
