@@ -299,7 +299,7 @@ pub(crate) fn evaluate(
         lookups: &mut Lookups::default(),
         denies: &|_| false,
     };
-    let mut reply = handler(&mut ctx, &call)?;
+    let mut reply = handler.handle(&mut ctx, &call)?;
     reply.warnings.splice(0..0, warnings);
     Ok(reply)
 }

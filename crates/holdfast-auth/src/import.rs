@@ -6,10 +6,9 @@
 use crate::short;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_barrier::Name;
 use holdfast_contract::{
-    Call, Context, Handler, Import, Object, Operation, Refusal, Run, decode, described,
-    normal_name, route_call,
+    Call, Context, Handler, Import, MountName, Object, Operation, Refusal, RouteFn, Run, decode,
+    described, normal_name, route_call,
 };
 use holdfast_types::CanonPath;
 use serde::Deserialize;
@@ -52,7 +51,7 @@ pub(crate) struct Description {
 }
 
 /// Where the record with this key is stored.
-pub(crate) fn stored_name(ctx: &Context<'_>, key: &str) -> Result<Name, Refusal> {
+pub(crate) fn stored_name(ctx: &Context<'_>, key: &str) -> Result<MountName, Refusal> {
     if key == "config" {
         return Ok(ctx.root().with(key));
     }
@@ -78,11 +77,11 @@ pub(crate) fn request(
     path: &str,
     body: Object,
 ) -> Result<(Handler, Call), Refusal> {
-    let kind = ctx.mount.kind(ctx.kinds).ok_or(Refusal::Unsupported)?;
+    let kind = ctx.kind().ok_or(Refusal::Unsupported)?;
     let parsed = CanonPath::parse(path).map_err(|why| Refusal::field("key", &why.to_string()))?;
     let matched = route_call(kind.routes, Operation::Write, &parsed).map_err(|_| unknown_key())?;
     let is_record = matched.params.is_empty() || matched.route.pattern.ends_with('}');
-    let Run::InTransaction(handler) = matched.method.run else {
+    let Run::InTransaction(RouteFn::Confined(handler)) = matched.method.run else {
         return Err(unknown_key());
     };
     if !is_record || parsed.as_str() != path {
@@ -140,7 +139,7 @@ pub(crate) fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), R
 }
 
 /// The hash of a record as it is stored.
-pub(crate) fn hash(ctx: &mut Context<'_>, name: &Name) -> Result<Option<Json>, Refusal> {
+pub(crate) fn hash(ctx: &mut Context<'_>, name: &MountName) -> Result<Option<Json>, Refusal> {
     let stored = ctx.txn.get(name)?;
     Ok(stored.map(|bytes| STANDARD.encode(Sha256::digest(bytes.as_slice())).into()))
 }

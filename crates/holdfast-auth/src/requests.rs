@@ -1,7 +1,8 @@
 //! Parts of login requests and roles that several auth methods share.
 
-use holdfast_barrier::{Name, ScanGuard};
-use holdfast_contract::{Call, Context, Fields, Refusal, Reply, TokenSettings};
+use holdfast_contract::{
+    Call, Context, Fields, MountName, Refusal, Reply, ScanGuard, TokenSettings,
+};
 
 /// Maximum number of entries per list in a role, user, group or configuration of an auth method.
 /// Every login compares all of them.
@@ -43,7 +44,10 @@ pub(crate) fn role_stored(ctx: &Context<'_>, settings: &TokenSettings) -> Reply 
 }
 
 /// The names directly below a directory, sorted.
-pub(crate) fn names_below(ctx: &mut Context<'_>, directory: &Name) -> Result<Vec<String>, Refusal> {
+pub(crate) fn names_below(
+    ctx: &mut Context<'_>,
+    directory: &MountName,
+) -> Result<Vec<String>, Refusal> {
     let found = ctx.txn.list(directory, ScanGuard::PointInTime)?;
     Ok(found.into_iter().map(|child| child.segment).collect())
 }

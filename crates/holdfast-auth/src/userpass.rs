@@ -7,10 +7,10 @@ use crate::fields::{CustomMetadata, LOGIN_FIELDS, public, update_settings};
 use crate::password::{Hash, PASSWORD_BYTES_MAX, Verify, bcrypt_fault};
 use crate::requests::{display_name, names_below};
 use crate::written::Written;
-use holdfast_barrier::{Appended, FormatGate, HmacPurpose, Name, Stored};
 use holdfast_contract::{
-    Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login, Method, Object, Refusal,
-    Reply, Route, TOKEN_POLICIES, TokenSettings, join,
+    Appended, Call, Class, Context, Field, FieldKind, FormatGate, Guard, Issuer, Kind, Login,
+    Method, MountHmac, MountName, Object, Refusal, Reply, Route, Stored, TOKEN_POLICIES,
+    TokenSettings, join,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -100,7 +100,7 @@ fn username(call: &Call) -> Result<&str, Refusal> {
     crate::short("username", call.param("username"))
 }
 
-fn users(ctx: &Context<'_>) -> Name {
+fn users(ctx: &Context<'_>) -> MountName {
     ctx.root().with("user")
 }
 
@@ -248,7 +248,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn password_id(ctx: &Context<'_>, user: &User) -> String {
     let id = ctx
         .txn
-        .hmac(HmacPurpose::USERPASS_PASSWORD, &[user.hash.as_bytes()]);
+        .hmac(MountHmac::UserpassPassword, &[user.hash.as_bytes()]);
     id.iter()
         .take(12)
         .map(|byte| format!("{byte:02x}"))

@@ -3,9 +3,8 @@
 //!
 //! Only responses use it. Every decision uses the normalized settings.
 
-use holdfast_barrier::FormatGate;
 use holdfast_contract::{
-    Context, FieldKind, Fields, Object, Refusal, TokenSettings, Value, value_of,
+    Context, FieldKind, Fields, FormatGate, Object, Refusal, TokenSettings, Value, value_of,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;

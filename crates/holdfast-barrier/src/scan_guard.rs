@@ -48,9 +48,9 @@ impl Txn {
     ///
     /// # Errors
     /// As [`Txn::put`].
-    pub fn claim(&mut self, claims: Name, text: &str) -> Result<(), TxnError> {
+    pub fn claim(&mut self, claims: &Name, text: &str) -> Result<(), TxnError> {
         let [slot, ..] = *blake3::hash(text.to_lowercase().as_bytes()).as_bytes();
-        self.put(&claims.with(slot.to_string()), Zeroizing::default())
+        self.put(&claims.clone().with(slot.to_string()), Zeroizing::default())
     }
 
     /// Notes that this transaction sets the [`ScanGuard::Mark`] of a token, so that the scans can follow its commit.

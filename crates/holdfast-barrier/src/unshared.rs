@@ -61,12 +61,6 @@ impl<T: PartialEq> PartialEq for AssertedOnUse<T> {
 
 impl<T: Eq> Eq for AssertedOnUse<T> {}
 
-impl AsMut<Self> for Txn {
-    fn as_mut(&mut self) -> &mut Self {
-        self
-    }
-}
-
 impl Txn {
     /// Whether [`FormatGate::UNSHARED_ROWS`] is open. If not, the format joins the read set: a transaction that relies on a
     /// shared row must not commit after others have stopped writing it.
@@ -99,11 +93,20 @@ impl Txn {
     ///
     /// # Errors
     /// Those of `read`, and if it writes.
-    pub fn unverified<H: AsMut<Self>, T, E: From<TxnError>>(
+    pub fn unverified<T, E: From<TxnError>>(
+        &mut self,
+        read: impl FnOnce(&mut Self) -> Result<T, E>,
+    ) -> Result<T, E> {
+        Self::unverified_in(self, |txn| txn, read)
+    }
+
+    /// Like [`Txn::unverified`], for a context that holds the transaction.
+    pub fn unverified_in<H, T, E: From<TxnError>>(
         holder: &mut H,
+        txn_of: fn(&mut H) -> &mut Self,
         read: impl FnOnce(&mut H) -> Result<T, E>,
     ) -> Result<T, E> {
-        let txn = holder.as_mut();
+        let txn = txn_of(holder);
         txn.has_scanned = true;
         // Cached keys stand for a read of their namespace, so they are set aside too.
         let outer = (
@@ -113,7 +116,7 @@ impl Txn {
         );
         let writes = txn.write_count();
         let result = read(holder);
-        let txn = holder.as_mut();
+        let txn = txn_of(holder);
         (txn.asserts, txn.derived, txn.namespaces) = outer;
         if txn.write_count() != writes {
             return Err(TxnError::Invariant("write among unverified reads").into());

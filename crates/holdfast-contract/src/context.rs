@@ -1,124 +1,117 @@
-//! The context in which a handler runs.
+//! The context in which the functions of engines and auth methods run.
 
-use crate::call::Client;
 use crate::host::{Host, NewHost};
-use crate::identity::Identity;
-use crate::kind::Kinds;
-use crate::login::Lockout;
 use crate::lookup::{Lookup, LookupError, Lookups, Work};
-use crate::mounts::MountEntry;
-use crate::namespaces::Namespace;
-use crate::refusal::Refusal;
-use crate::settings::NodeSettings;
-use holdfast_barrier::{Name, Txn};
+use crate::mount_txn::{MountName, MountTxn};
+use crate::sys_context::{Caller, SysContext};
+use crate::{Client, Kind, Kinds, Lockout, MountEntry, NodeSettings, Refusal, SharedStep};
+use holdfast_barrier::Txn;
 use holdfast_keys::KeyModules;
-use holdfast_types::{Class, NamespaceId};
+use holdfast_types::NamespaceId;
 use serde_json::{Map, Value as Json};
 use std::any::Any;
+use std::ops::Deref;
 use std::sync::Arc;
-use zeroize::Zeroizing;
 
-/// The authenticated caller.
-///
-/// Has no `Debug`, because it contains the token.
-#[derive(Clone)]
-pub struct Caller {
-    /// The token itself. Use it only in responses about the token.
-    pub token: Zeroizing<String>,
-    /// Keyed hash of the token, hexadecimal. Identifies the token's records without revealing the token. Empty for
-    /// batch tokens, which have no records.
-    pub token_key: String,
-    /// Accessor of the token.
-    pub accessor: String,
-    /// The caller's policies: those of the token and those of the identity.
-    pub policies: Vec<String>,
-    /// Display name.
-    pub display_name: String,
-    /// The namespace of the token. It can be used in this namespace and those below it; its policies and identity
-    /// belong to this namespace.
-    pub home: Arc<Namespace>,
-    /// The identity's id, empty if there is none.
-    pub entity_id: String,
-    /// The identity, if the token has one.
-    pub identity: Option<Arc<Identity>>,
-    /// Keyed hash of the token whose revocation ends the leases of this one: the token itself, or the parent of a batch
-    /// token. Empty if there is none.
-    pub lease_owner: String,
-    /// Latest end of its leases, milliseconds since the Unix epoch. Batch tokens cannot outlive themselves.
-    pub leases_end_ms: u64,
-    /// This request is the last one that the token allows.
-    pub last_use: bool,
+/// The context of one evaluation, confined to one mount. It dereferences to [`MountScope`].
+pub struct Context<'a> {
+    /// The transaction for the mount's records.
+    pub txn: MountTxn<'a>,
+    scope: MountScope<'a>,
+    kinds: &'a Kinds,
+    modules: &'a Arc<dyn KeyModules>,
+    new_host: NewHost,
+    lookups: &'a mut Lookups,
 }
 
-/// The context of one evaluation of a handler.
-pub struct Context<'a> {
-    /// The transaction for all reads and writes.
-    pub txn: &'a mut Txn,
-    /// The mount that the call was routed to.
+/// The fields of [`SysContext`] that a mount can read, but not change.
+pub struct MountScope<'a> {
     pub mount: &'a MountEntry,
-    /// The namespace.
     pub namespace: NamespaceId,
-    /// The path of the namespace, with a trailing slash; empty for the root namespace.
     pub namespace_path: &'a str,
-    /// The caller; `None` on routes with [`crate::Guard::Open`] and in jobs.
     pub caller: Option<&'a Caller>,
-    /// The client.
     pub client: &'a Client,
-    /// All kinds of mounts.
-    pub kinds: &'a Kinds,
-    /// The hardware security modules that this node can use, in lookups.
-    pub modules: &'a Arc<dyn KeyModules>,
-    /// See [`Context::host`].
-    pub new_host: NewHost,
-    /// What the configuration of this node allows.
     pub settings: &'a NodeSettings,
-    /// The lookups of this request.
-    pub lookups: &'a mut Lookups,
-    /// Whether the caller's policies deny a path. The path includes the mount path.
     pub denies: &'a dyn Fn(&str) -> bool,
 }
 
-impl AsMut<Txn> for Context<'_> {
-    fn as_mut(&mut self) -> &mut Txn {
-        self.txn
+impl<'a> Deref for Context<'a> {
+    type Target = MountScope<'a>;
+
+    fn deref(&self) -> &MountScope<'a> {
+        &self.scope
+    }
+}
+
+impl SysContext<'_> {
+    /// The context for a function of this context's mount.
+    pub fn confined(&mut self) -> Context<'_> {
+        self.confined_to(self.mount)
+    }
+
+    /// The context for a function of a mount in this namespace.
+    pub fn confined_to<'b>(&'b mut self, mount: &'b MountEntry) -> Context<'b> {
+        Context {
+            txn: MountTxn::new(self.txn, self.namespace, mount.id),
+            scope: MountScope {
+                mount,
+                namespace: self.namespace,
+                namespace_path: self.namespace_path,
+                caller: self.caller,
+                client: self.client,
+                settings: self.settings,
+                denies: self.denies,
+            },
+            kinds: self.kinds,
+            modules: self.modules,
+            new_host: self.new_host,
+            lookups: self.lookups,
+        }
+    }
+
+    /// See [`Context::lookup`].
+    pub fn lookup<Q: Lookup>(&mut self, question: &Q) -> Result<Arc<Q::Answer>, Refusal> {
+        self.confined().lookup(question)
     }
 }
 
 impl Context<'_> {
+    /// The parent name of everything that this mount stores.
+    #[must_use]
+    pub fn root(&self) -> MountName {
+        self.txn.root()
+    }
+
+    /// The server's services for this mount.
+    pub fn host(&mut self) -> Box<dyn Host + '_> {
+        (self.new_host)(SysContext {
+            txn: self.txn.txn,
+            mount: self.scope.mount,
+            namespace: self.scope.namespace,
+            namespace_path: self.scope.namespace_path,
+            caller: self.scope.caller,
+            client: self.scope.client,
+            settings: self.scope.settings,
+            denies: self.scope.denies,
+            kinds: self.kinds,
+            modules: self.modules,
+            new_host: self.new_host,
+            lookups: self.lookups,
+        })
+    }
+
+    /// The mount's kind.
+    #[must_use]
+    pub fn kind(&self) -> Option<&'static Kind> {
+        self.mount.kind(self.kinds)
+    }
+
     /// See [`Txn::unverified`].
-    ///
-    /// # Errors
-    /// Those of `read`, and if it writes.
     pub fn unverified<T>(
         &mut self,
         read: impl FnOnce(&mut Self) -> Result<T, Refusal>,
     ) -> Result<T, Refusal> {
-        Txn::unverified(self, read)
-    }
-
-    /// What the previous transaction of this request has passed to [`crate::Reply::again_with`].
-    #[must_use]
-    pub fn progress<T: Clone + 'static>(&self) -> Option<T> {
-        self.lookups.progress.as_deref()?.downcast_ref().cloned()
-    }
-
-    /// The parent name of everything that this mount stores.
-    #[must_use]
-    pub fn root(&self) -> Name {
-        Name::new(self.namespace, Class::Engine).with(self.mount.id.to_string())
-    }
-
-    /// For routes that concern the whole cluster.
-    ///
-    /// # Errors
-    /// [`Refusal::Invalid`] in other namespaces than the root.
-    pub fn require_root_namespace(&self) -> Result<(), Refusal> {
-        if self.namespace == NamespaceId::ROOT {
-            return Ok(());
-        }
-        Err(Refusal::Invalid(
-            "operation unavailable in namespaces".to_owned(),
-        ))
+        Txn::unverified_in(self, |ctx| ctx.txn.txn, read)
     }
 
     /// The replicated clock, milliseconds since the Unix epoch. Use it to check whether something has expired.
@@ -143,12 +136,8 @@ impl Context<'_> {
         if self.mount.lockout.disabled {
             return Ok(false);
         }
-        Ok(Lockout::applies(
-            self.txn,
-            self.namespace,
-            self.mount.id,
-            alias,
-        )?)
+        let (namespace, mount) = (self.namespace, self.mount.id);
+        Ok(Lockout::applies(self.txn.txn, namespace, mount, alias)?)
     }
 
     /// Queries or changes another system, or runs an expensive computation. See [`crate::Lookup`].
@@ -179,33 +168,25 @@ impl Context<'_> {
     pub fn once<T: Any + Send + Sync>(
         &mut self,
         name: &'static str,
-        make: impl FnOnce(&Txn) -> T,
+        make: impl FnOnce(&MountTxn<'_>) -> T,
     ) -> Arc<T> {
-        let txn = &*self.txn;
-        self.lookups.once(name, || make(txn))
+        self.lookups.once(name, || make(&self.txn))
     }
 
-    /// The server's services for this mount.
-    pub fn host(&mut self) -> Box<dyn Host + '_> {
-        (self.new_host)(self.on_mount(self.mount))
+    /// Allows [`Work::Change`] in a handler. Everything that is needed to undo or repeat the change must be committed.
+    pub const fn allow_changes(&mut self) {
+        self.lookups.changes = true;
     }
 
-    /// The same context on another mount, to renew or revoke leases and tokens that the mount issued.
-    pub fn on_mount<'b>(&'b mut self, mount: &'b MountEntry) -> Context<'b> {
-        Context {
-            txn: self.txn,
-            mount,
-            namespace: self.namespace,
-            namespace_path: self.namespace_path,
-            caller: self.caller,
-            client: self.client,
-            kinds: self.kinds,
-            modules: self.modules,
-            new_host: self.new_host,
-            settings: self.settings,
-            lookups: self.lookups,
-            denies: self.denies,
-        }
+    /// See [`Lookups::warnings`].
+    pub const fn warnings(&mut self) -> &mut Vec<String> {
+        &mut self.lookups.warnings
+    }
+
+    /// See [`Lookups::shared_step`]; `None` unless [`Lookups::may_share`].
+    pub fn shared_step(&mut self) -> Option<&mut Option<Box<SharedStep>>> {
+        let lookups = &mut *self.lookups;
+        lookups.may_share.then_some(&mut lookups.shared_step)
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::context::Object;
 use crate::lookup::BoxFuture;
 use crate::refusal::Refusal;
-use holdfast_barrier::{ChangedRecord, Txn};
+use holdfast_barrier::{ChangedRecord, RecordChange, Stored, Txn};
 use std::sync::Arc;
 
 /// The events of a kind of mount.
@@ -11,11 +11,34 @@ use std::sync::Arc;
 pub struct Events {
     /// The first part of their types, such as `kv-v2`.
     pub prefix: &'static str,
-    /// Finds the events in the records that one transaction changed in a mount. The names of these records begin with the
-    /// mount's id.
-    pub describe: fn(&Txn, &[ChangedRecord]) -> Vec<MountEvent>,
+    /// Finds the events in the records that one transaction changed in a mount.
+    pub describe: fn(&[MountChange<'_>]) -> Vec<MountEvent>,
     /// The `data` of the response to the request that made these changes; `None` if it has none.
-    pub response: fn(&Txn, &[ChangedRecord]) -> Option<Object>,
+    pub response: fn(&[MountChange<'_>]) -> Option<Object>,
+}
+
+/// A record of a mount that a transaction changed.
+pub struct MountChange<'a>(&'a Txn, &'a ChangedRecord);
+
+impl<'a> MountChange<'a> {
+    /// `txn` decrypts the values.
+    pub fn all(txn: &'a Txn, records: &'a [ChangedRecord]) -> Vec<Self> {
+        records.iter().map(|record| Self(txn, record)).collect()
+    }
+
+    /// The segments of its name below the mount's prefix.
+    pub fn path(&self) -> &[String] {
+        self.1.name.segments().get(1..).unwrap_or_default()
+    }
+
+    pub const fn change(&self) -> RecordChange {
+        self.1.change
+    }
+
+    /// See [`Txn::changed_value`].
+    pub fn value<T: Stored>(&self) -> Option<T> {
+        self.0.changed_value(self.1)
+    }
 }
 
 /// A change in a mount. All paths are relative to it.

@@ -1,9 +1,10 @@
 //! What an engine or auth method can ask of the server beyond its own records.
 
-use crate::context::{Context, Object};
+use crate::context::Object;
 use crate::lease::Lease;
 use crate::refusal::Refusal;
 use crate::route::Operation;
+use crate::sys_context::SysContext;
 use holdfast_barrier::TxnError;
 use holdfast_keys::{Hash, ModuleTask, PublicKey};
 use serde::{Deserialize, Serialize};
@@ -11,7 +12,7 @@ use std::sync::Arc;
 use zeroize::Zeroizing;
 
 /// Makes the host of a context's mount.
-pub type NewHost = for<'a> fn(Context<'a>) -> Box<dyn Host + 'a>;
+pub type NewHost = for<'a> fn(SysContext<'a>) -> Box<dyn Host + 'a>;
 
 /// The server's services for one mount, in the handler's transaction. No method takes a mount or a namespace, and all
 /// paths are relative to the mount. Times are milliseconds since the Unix epoch.

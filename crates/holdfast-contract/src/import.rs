@@ -4,6 +4,7 @@
 
 use crate::context::Context;
 use crate::refusal::Refusal;
+use crate::sys_context::SysContext;
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 
@@ -19,6 +20,15 @@ pub struct Import {
     pub put: fn(&mut Context<'_>, &str, &Json) -> Result<(), Refusal>,
     /// Deletes the record, because the source has deleted it. Succeeds if there is none.
     pub remove: fn(&mut Context<'_>, &str) -> Result<(), Refusal>,
+}
+
+/// An [`Import`] of a privileged kind.
+#[derive(Debug)]
+pub struct SysImport {
+    pub name: &'static str,
+    pub state: fn(&mut SysContext<'_>, &str) -> Result<Option<Json>, Refusal>,
+    pub put: fn(&mut SysContext<'_>, &str, &Json) -> Result<(), Refusal>,
+    pub remove: fn(&mut SysContext<'_>, &str) -> Result<(), Refusal>,
 }
 
 /// Decodes the description that [`Import::put`] gets.

@@ -5,12 +5,13 @@
 
 use crate::context::{Context, Object};
 use crate::events::Events;
-use crate::import::Import;
+use crate::import::{Import, SysImport};
 use crate::lease::Lease;
 use crate::login::{Issuer, Login, TokenSettings};
 use crate::refusal::Refusal;
-use crate::route::{Operation, Route};
-use holdfast_barrier::{FormatGate, Name, Txn, TxnError};
+use crate::route::{Operation, Route, Run};
+use crate::{Callback, MountTxn, RouteFn, SysContext};
+use holdfast_barrier::{FormatGate, TxnError};
 use std::time::Duration;
 
 /// The class of a kind.
@@ -51,7 +52,7 @@ pub struct Kind {
     pub lockout: bool,
     /// For auth methods whose login requests do not contain the role's name: finds it, for quotas.
     pub login_role: Option<LoginRole>,
-    /// For kinds that call [`Txn::has_ended`]: the folder of their credentials, and what deletes one that has ended.
+    /// For kinds that call [`MountTxn::has_ended`]: the folder of their credentials, and what deletes one that has ended.
     pub revived: Option<(&'static str, DeleteRevived)>,
     /// Periodic work of its mounts.
     pub jobs: &'static [Job],
@@ -63,6 +64,8 @@ pub struct Kind {
     pub events: Option<&'static Events>,
     /// Tables of the records that `holdfast migrate` can bring.
     pub imports: &'static [&'static [Import]],
+    /// The same for a privileged kind.
+    pub sys_imports: &'static [&'static [SysImport]],
     /// The warning for a path that has no route, in place of an error text.
     pub path_hint: Option<&'static str>,
 }
@@ -95,6 +98,7 @@ impl Kind {
             stored: None,
             events: None,
             imports: &[],
+            sys_imports: &[],
             path_hint: None,
         }
     }
@@ -211,6 +215,25 @@ impl Kind {
         self
     }
 
+    /// Adds privileged imports.
+    #[must_use]
+    pub const fn sys_imports(mut self, imports: &'static [&'static [SysImport]]) -> Self {
+        self.sys_imports = imports;
+        self
+    }
+
+    /// Whether one of its functions gets a [`SysContext`].
+    fn is_privileged(&self) -> bool {
+        let is_sys = |route: &Route| {
+            let mut runs = route.methods.iter().map(|method| &method.run);
+            matches!(route.exists, Some(RouteFn::Sys(_)))
+                || runs.any(|run| !matches!(run, Run::InTransaction(RouteFn::Confined(_))))
+        };
+        self.routes.iter().copied().flatten().any(is_sys)
+            || self.jobs.iter().any(|job| matches!(job.run, JobFn::Sys(_)))
+            || !self.sys_imports.is_empty()
+    }
+
     /// Adds events.
     #[must_use]
     pub const fn events(mut self, events: &'static Events) -> Self {
@@ -222,7 +245,7 @@ impl Kind {
 /// Lists the secrets of a mount that are changed regularly.
 pub type ListRotations = fn(&mut Context<'_>) -> Result<Vec<RotationStatus>, Refusal>;
 
-/// Deletes the credential at a path within its folder, if [`Txn::has_ended`] says so.
+/// Deletes the credential at a path within its folder, if [`MountTxn::has_ended`] says so.
 pub type DeleteRevived = fn(&mut Context<'_>, &[String]) -> Result<(), Refusal>;
 
 /// A secret that is changed regularly. Times are milliseconds since the Unix epoch.
@@ -323,11 +346,7 @@ pub type RenewLogin = fn(&mut Context<'_>, &Issuer) -> Result<TokenSettings, Ref
 pub type ResumeLogin = fn(&mut Context<'_>, &Login) -> Result<bool, Refusal>;
 
 /// Finds the name of the role of a login request, from the request's body.
-pub type LoginRole = fn(
-    &mut Txn,
-    &Name,
-    &serde_json::Map<String, serde_json::Value>,
-) -> Result<Option<String>, TxnError>;
+pub type LoginRole = fn(&mut MountTxn<'_>, &Object) -> Result<Option<String>, TxnError>;
 
 /// Periodic work of a mount. Each run is a transaction on the leader and may change other systems.
 #[derive(Debug)]
@@ -336,9 +355,18 @@ pub struct Job {
     pub name: &'static str,
     /// The time between runs and before the first run.
     pub every: Duration,
-    /// Runs the job. Returns the time until the next run if it differs from `every`.
-    pub run: fn(&mut Context<'_>) -> Result<Option<Duration>, Refusal>,
+    /// Runs the job.
+    pub run: JobFn,
 }
+
+/// Runs a job. Returns the time until the next run if it differs from [`Job::every`].
+pub type JobFn = Callback<
+    fn(&mut Context<'_>) -> Result<Option<Duration>, Refusal>,
+    fn(&mut SysContext<'_>) -> Result<Option<Duration>, Refusal>,
+>;
+
+/// The built-in kinds that are not confined.
+const PRIVILEGED: [&str; 3] = ["system", "token", "identity"];
 
 /// The registry of all kinds.
 #[derive(Debug)]
@@ -346,8 +374,15 @@ pub struct Kinds(Vec<&'static Kind>);
 
 impl Kinds {
     /// A registry of these kinds.
+    ///
+    /// # Panics
+    /// When a kind that must be confined declares a privileged function or a node action.
     #[must_use]
-    pub const fn new(kinds: Vec<&'static Kind>) -> Self {
+    pub fn new(kinds: Vec<&'static Kind>) -> Self {
+        for kind in kinds.iter().filter(|kind| kind.is_privileged()) {
+            let is_allowed = kind.class == Class::Builtin && PRIVILEGED.contains(&kind.name);
+            assert!(is_allowed, "the kind {} must be confined", kind.name);
+        }
         Self(kinds)
     }
 

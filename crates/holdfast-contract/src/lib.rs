@@ -11,6 +11,7 @@ mod context;
 mod decode;
 mod events;
 mod field;
+mod handler;
 mod host;
 mod identity;
 pub mod identity_template;
@@ -20,6 +21,7 @@ mod kind;
 mod lease;
 mod login;
 mod lookup;
+mod mount_txn;
 pub mod mount_walk;
 pub mod mounts;
 pub mod namespaces;
@@ -30,22 +32,27 @@ mod reply;
 mod route;
 mod routing;
 mod settings;
+mod sys_context;
 
 pub use admission::{RequestSlot, is_revocation};
 pub use call::{BINARY_BODIES, BINARY_BODY, Call, Client, Fields, Incoming, InlineAuth, network};
-pub use context::{Caller, Context, Object};
+pub use context::{Context, MountScope, Object};
 pub use decode::{AUTHORIZATION, decode, ignore_refused, ignored_warning, normal_name, value_of};
-pub use events::{Event, Events, MountEvent, News, Notice, Notices, Subscription};
+pub use events::{Event, Events, MountChange, MountEvent, News, Notice, Notices, Subscription};
 pub use field::{Field, FieldKind, Place, Sensitivity, Support, Value, join};
+pub use handler::{Callback, Handler, RouteFn, SysHandler};
+pub use holdfast_barrier::{
+    Appended, Depth, FormatGate, RecordChange, RestoreId, ScanGuard, Stored, Tally, TxnError,
+};
 pub use holdfast_keys::{KeyModules, NoModules};
 pub use host::{Host, ManagedResults, ManagedTasks, NewHost, PluginEntry};
 pub use identity::{Alias, Group, Identity};
-pub use import::{Import, described};
+pub use import::{Import, SysImport, described};
 pub use inert::InertFields;
 pub use kind::{
-    Class, CreateSecret, DeleteRevived, Job, Kind, Kinds, LeaseHandlers, ListRotations, LoginRole,
-    NextSecrets, RenewLogin, Replacement, ResumeLogin, RotationStatus, SecretAge, StoredSecret,
-    StoredSecrets,
+    Class, CreateSecret, DeleteRevived, Job, JobFn, Kind, Kinds, LeaseHandlers, ListRotations,
+    LoginRole, NextSecrets, RenewLogin, Replacement, ResumeLogin, RotationStatus, SecretAge,
+    StoredSecret, StoredSecrets,
 };
 pub use lease::{Lease, LeaseState, NewLease};
 pub use login::{
@@ -55,6 +62,7 @@ pub use login::{
 pub use lookup::{
     Answered, BoxFuture, Lookup, LookupError, Lookups, Pause, Progress, Purpose, Waiting, Work,
 };
+pub use mount_txn::{MountHmac, MountName, MountTxn};
 pub use mounts::{MountEntry, MountTokenType};
 pub use namespaces::Namespace;
 pub use parts::{Parts, Upload};
@@ -64,9 +72,9 @@ pub use reply::{
     SecretRead, SharedStep, WrapReply,
 };
 pub use route::{
-    Body, CeremonyAction, DiagnoseAction, Effect, Existence, Guard, Handler, Matched,
-    MembersAction, Method, NodeAction, Operation, Rewrite, Route, Run,
+    Body, CeremonyAction, DiagnoseAction, Effect, Guard, Matched, MembersAction, Method,
+    NodeAction, Operation, Rewrite, Route, Run, SysMethod,
 };
 pub use routing::{WRITTEN_NAME, route_call};
 pub use settings::{Compatibility, NamespaceLimits, NodeSettings};
-pub use {Context as SysContext, Import as SysImport, Method as SysMethod};
+pub use sys_context::{Caller, CallerToken, SysContext};

@@ -59,7 +59,7 @@ pub enum Work {
     /// Asynchronously, with a deadline. For requests to other systems that change nothing there.
     Network,
     /// Like `Network`, for requests that change another system. They must be idempotent. Allowed only in lease
-    /// functions and jobs, and in handlers that set [`Lookups::changes`]: everything needed to undo or repeat the change
+    /// functions and jobs, and in handlers that call [`crate::Context::allow_changes`]: everything needed to undo or repeat the change
     /// must have been committed before.
     Change,
 }

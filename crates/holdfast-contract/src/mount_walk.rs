@@ -2,7 +2,7 @@
 //!
 //! The result is no snapshot. It covers every mount that exists from the start of the walk to its end.
 
-use crate::{Call, Context, Field, FieldKind, MountEntry, Refusal, Reply, mounts, namespaces};
+use crate::{Call, Field, FieldKind, MountEntry, Refusal, Reply, SysContext, mounts, namespaces};
 use holdfast_barrier::Txn;
 use holdfast_types::NamespaceId;
 use std::sync::Arc;
@@ -109,7 +109,7 @@ impl<T: Clone + Default + Send + Sync + 'static> MountWalk<T> {
     /// # Errors
     /// As [`Self::step`].
     pub fn answer(
-        ctx: &mut Context<'_>,
+        ctx: &mut SysContext<'_>,
         call: &Call,
         visit: impl Fn(MountVisit<'_>, &mut T) -> Result<(), Refusal>,
         show: impl FnOnce(T) -> Reply,

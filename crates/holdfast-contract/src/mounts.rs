@@ -37,7 +37,8 @@ pub const TOKEN: MountId = MountId([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0,
 pub const CUBBYHOLE: MountId = MountId([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 3]);
 /// The mount of `identity/`.
 pub const IDENTITY: MountId = MountId([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 4]);
-const BUILTIN: [MountId; 4] = [SYSTEM, TOKEN, CUBBYHOLE, IDENTITY];
+/// All built-in mounts.
+pub const BUILTIN: [MountId; 4] = [SYSTEM, TOKEN, CUBBYHOLE, IDENTITY];
 
 /// Maximum number of segments in a mount path.
 const MOUNT_SEGMENTS_MAX: usize = 16;
@@ -195,6 +196,12 @@ impl Stored for Place {
     fn decode(version: u8, bytes: &[u8]) -> Option<Self> {
         decode_extended(version, bytes)
     }
+}
+
+/// The parent name of the records that a mount stores.
+#[must_use]
+pub fn prefix(namespace: NamespaceId, mount: MountId) -> Name {
+    Name::new(namespace, Class::Engine).with(mount.to_string())
 }
 
 impl MountEntry {

@@ -5,10 +5,11 @@ use crate::events::{Notices, Subscription};
 use crate::lease::NewLease;
 use crate::login::Login;
 use crate::lookup::Progress;
+use crate::mount_txn::MountName;
 use crate::mounts::MountEntry;
 use crate::parts::Parts;
 use crate::refusal::Refusal;
-use holdfast_barrier::{Name, Stored, Txn};
+use holdfast_barrier::{Stored, Txn};
 use holdfast_types::{CanonPath, MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
@@ -62,9 +63,9 @@ pub struct Reply {
 #[derive(Clone, Debug)]
 pub struct SecretRead {
     /// The secret's record. If it does not exist any more, no time is recorded.
-    pub secret: Name,
+    pub secret: MountName,
     /// The record for the time, a [`LastRead`].
-    pub time: Name,
+    pub time: MountName,
     /// Milliseconds since the Unix epoch.
     pub at_ms: u64,
     /// The mount and the path there that usually show the secret, if the request has another path.
@@ -111,9 +112,9 @@ pub enum FollowUp {
 /// After a crash, a job of the mount must do the work.
 pub struct SharedStep {
     /// A record that exists until the work of this request is done.
-    pub pending: Name,
+    pub pending: MountName,
     /// Does the work, and deletes the pending records that it covers. Returns a warning for the response.
-    pub run: fn(&mut Context<'_>, pending: &Name) -> Result<Option<String>, Refusal>,
+    pub run: fn(&mut Context<'_>, pending: &MountName) -> Result<Option<String>, Refusal>,
 }
 
 /// Completes a response with the id of an entity.
@@ -235,7 +236,7 @@ impl Reply {
         }
     }
 
-    /// Like [`Reply::again`], with a value for [`crate::Context::progress`].
+    /// Like [`Reply::again`], with a value for [`crate::SysContext::progress`].
     #[must_use]
     pub fn again_with(progress: impl Send + Sync + 'static) -> Self {
         Self {

@@ -1,9 +1,7 @@
 //! Declarations of routes.
 
-use crate::call::Call;
-use crate::context::Context;
 use crate::field::Field;
-use crate::refusal::Refusal;
+use crate::handler::{Handler, RouteFn, SysHandler};
 use crate::reply::Reply;
 use holdfast_types::CanonPath;
 use serde::{Deserialize, Serialize};
@@ -17,7 +15,7 @@ pub enum Operation {
     List,
     /// SCAN, or GET with `scan=true`: a recursive listing.
     Scan,
-    /// POST or PUT. The route's [`Existence`] check decides whether policies must grant `create` or `update`.
+    /// POST or PUT. [`Route::exists()`] decides whether policies must grant `create` or `update`.
     Write,
     /// PATCH.
     Patch,
@@ -35,12 +33,6 @@ impl Operation {
         }
     }
 }
-
-/// A handler: evaluates the call in the context's transaction.
-pub type Handler = fn(&mut Context<'_>, &Call) -> Result<Reply, Refusal>;
-
-/// Whether the target of a write exists. Policies must then grant `update`, otherwise `create`.
-pub type Existence = fn(&mut Context<'_>, &Call) -> Result<bool, Refusal>;
 
 /// What a write does to an object that exists. It decides what the web UI's edit form sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,7 +61,7 @@ pub struct Route {
     /// What access requires.
     pub guard: Guard,
     /// Distinguishes `create` from `update`. Without it, writes require `update`.
-    pub exists: Option<Existence>,
+    pub exists: Option<RouteFn<bool>>,
     /// If set, [`Self::exists`] applies only while the cluster setting `vault_create_update` has this value.
     pub exists_if_as_vault: Option<bool>,
     /// What a write does to an object that exists.
@@ -117,14 +109,28 @@ impl Route {
 
     /// Sets the check that distinguishes `create` from `update`.
     #[must_use]
-    pub const fn exists(mut self, exists: Existence) -> Self {
-        self.exists = Some(exists);
+    pub const fn exists(mut self, exists: Handler<bool>) -> Self {
+        self.exists = Some(RouteFn::Confined(exists));
         self
+    }
+
+    /// [`Self::exists`] for a privileged route.
+    #[must_use]
+    pub const fn sys_exists(mut self, exists: SysHandler<bool>) -> Self {
+        self.exists = Some(RouteFn::Sys(exists));
+        self
+    }
+
+    /// [`Self::vault_requires_create`] for a privileged route.
+    #[must_use]
+    pub const fn sys_requires_create(mut self, exists: SysHandler<bool>) -> Self {
+        self.exists_if_as_vault = Some(true);
+        self.sys_exists(exists)
     }
 
     /// Like [`Self::exists`], but a cluster without `vault_create_update` requires `update` for every write.
     #[must_use]
-    pub const fn vault_requires_create(mut self, exists: Existence) -> Self {
+    pub const fn vault_requires_create(mut self, exists: Handler<bool>) -> Self {
         self.exists_if_as_vault = Some(true);
         self.exists(exists)
     }
@@ -224,68 +230,12 @@ pub struct Method {
 }
 
 impl Method {
-    /// An operation with a handler.
-    #[must_use]
-    pub const fn new(operation: Operation, effect: Effect, handler: Handler) -> Self {
+    const fn new(operation: Operation, effect: Effect, handler: RouteFn<Reply>) -> Self {
         Self {
             operation,
             effect,
             run: Run::InTransaction(handler),
         }
-    }
-
-    /// GET that only reads.
-    #[must_use]
-    pub const fn read(handler: Handler) -> Self {
-        Self::new(Operation::Read, Effect::Read, handler)
-    }
-
-    /// LIST.
-    #[must_use]
-    pub const fn list(handler: Handler) -> Self {
-        Self::new(Operation::List, Effect::Read, handler)
-    }
-
-    /// SCAN.
-    #[must_use]
-    pub const fn scan(handler: Handler) -> Self {
-        Self::new(Operation::Scan, Effect::Read, handler)
-    }
-
-    /// POST or PUT that may write.
-    #[must_use]
-    pub const fn write(handler: Handler) -> Self {
-        Self::new(Operation::Write, Effect::Write, handler)
-    }
-
-    /// POST or PUT that only reads.
-    #[must_use]
-    pub const fn query(handler: Handler) -> Self {
-        Self::new(Operation::Write, Effect::Read, handler)
-    }
-
-    /// POST or PUT that usually only reads, but may write, for example to create what is missing.
-    #[must_use]
-    pub const fn upsert(handler: Handler) -> Self {
-        Self::new(Operation::Write, Effect::MayWrite, handler)
-    }
-
-    /// GET that may write, for example to issue credentials.
-    #[must_use]
-    pub const fn generate(handler: Handler) -> Self {
-        Self::new(Operation::Read, Effect::Write, handler)
-    }
-
-    /// PATCH.
-    #[must_use]
-    pub const fn patch(handler: Handler) -> Self {
-        Self::new(Operation::Patch, Effect::Write, handler)
-    }
-
-    /// DELETE.
-    #[must_use]
-    pub const fn delete(handler: Handler) -> Self {
-        Self::new(Operation::Delete, Effect::Write, handler)
     }
 
     /// An operation of the node itself.
@@ -299,11 +249,53 @@ impl Method {
     }
 }
 
+/// The constructors of [`Method`] for privileged handlers.
+pub enum SysMethod {}
+
+/// Declares a constructor for each pair of an operation and an effect.
+macro_rules! constructors {
+    ($(#[$doc:meta] $name:ident: $operation:ident, $effect:ident;)+) => {
+        impl Method {$(
+            #[$doc]
+            pub const fn $name(handler: Handler) -> Self {
+                Self::new(Operation::$operation, Effect::$effect, RouteFn::Confined(handler))
+            }
+        )+}
+        impl SysMethod {$(
+            #[$doc]
+            pub const fn $name(handler: SysHandler) -> Method {
+                Method::new(Operation::$operation, Effect::$effect, RouteFn::Sys(handler))
+            }
+        )+}
+    };
+}
+
+constructors! {
+    /// GET that only reads.
+    read: Read, Read;
+    /// LIST.
+    list: List, Read;
+    /// SCAN.
+    scan: Scan, Read;
+    /// POST or PUT that may write.
+    write: Write, Write;
+    /// POST or PUT that only reads.
+    query: Write, Read;
+    /// POST or PUT that usually only reads, but may write, for example to create what is missing.
+    upsert: Write, MayWrite;
+    /// GET that may write, for example to issue credentials.
+    generate: Read, Write;
+    /// PATCH.
+    patch: Patch, Write;
+    /// DELETE.
+    delete: Delete, Write;
+}
+
 /// What runs an operation.
 #[derive(Clone, Copy, Debug)]
 pub enum Run {
     /// A handler in a transaction.
-    InTransaction(Handler),
+    InTransaction(RouteFn<Reply>),
     /// The node itself, without a transaction. For operations that must work on a sealed node or without a leader.
     OnNode(NodeAction),
 }

@@ -6,10 +6,10 @@ use crate::support::fields::{SNAPSHOT, in_path};
 use crate::support::listing::{self, AFTER, LIMIT};
 use crate::support::object;
 use crate::support::place::{readable, segments, writable};
-use holdfast_barrier::{ChangedRecord, Name, RecordChange, ScanGuard, Txn};
 use holdfast_contract::{
-    Call, Class, Context, Events, Import, Kind, LeaseReply, Method, MountEvent, Object, Refusal,
-    Replacement, Reply, Route, StoredSecret, StoredSecrets, described,
+    Call, Class, Context, Events, Import, Kind, LeaseReply, Method, MountChange, MountEvent,
+    MountName, MountTxn, Object, RecordChange, Refusal, Replacement, Reply, Route, ScanGuard,
+    StoredSecret, StoredSecrets, described,
 };
 use holdfast_types::limits::LIST_KEYS_MAX;
 use holdfast_types::{CanonPath, parse_duration};
@@ -34,7 +34,7 @@ pub static KV_V1: Kind = Kind::new(
 .events(&Events {
     prefix: "kv-v1",
     describe,
-    response: |_, _| None,
+    response: |_| None,
 });
 
 static ROUTES: &[Route] = &[Route::new(
@@ -62,12 +62,12 @@ static IMPORTS: &[Import] = &[Import {
     name: "object",
     state: |ctx, key| {
         let name = name(ctx.root(), &addressable(ctx, "", key)?);
-        Ok(object::read(ctx.txn, &name)?.map(Json::Object))
+        Ok(object::read(&mut ctx.txn, &name)?.map(Json::Object))
     },
     put: |ctx, key, data| {
         let name = name(ctx.root(), &addressable(ctx, "", key)?);
         let Described { value } = described(data)?;
-        put_text(ctx.txn, &name, &value)
+        put_text(&mut ctx.txn, &name, &value)
     },
     remove: |ctx, key| {
         let name = name(ctx.root(), &addressable(ctx, "", key)?);
@@ -95,7 +95,11 @@ pub(crate) fn addressable(ctx: &Context<'_>, route: &str, key: &str) -> Result<S
 }
 
 /// Stores an imported object as it is written.
-pub(crate) fn put_text(txn: &mut Txn, name: &Name, text: &str) -> Result<(), Refusal> {
+pub(crate) fn put_text(
+    txn: &mut MountTxn<'_>,
+    name: &MountName,
+    text: &str,
+) -> Result<(), Refusal> {
     if serde_json::from_str::<Object>(text).is_err() {
         let text = "the value is not a JSON object, or is nested too deeply";
         return Err(Refusal::Invalid(text.to_owned()));
@@ -107,7 +111,7 @@ pub(crate) fn put_text(txn: &mut Txn, name: &Name, text: &str) -> Result<(), Ref
 pub(crate) const OBJECTS: &str = "object";
 
 /// The name of an object or directory. `root` is the name of the mount.
-pub fn name(root: Name, path: &str) -> Name {
+pub fn name(root: MountName, path: &str) -> MountName {
     root.with(OBJECTS).with_all(segments(path))
 }
 
@@ -131,11 +135,11 @@ fn replacement(ctx: &mut Context<'_>, path: &str, _: u64) -> Result<Replacement,
     })
 }
 
-fn describe(_: &Txn, changed: &[ChangedRecord]) -> Vec<MountEvent> {
-    let described = |record: &ChangedRecord| {
-        let path = record.name.segments().get(2..)?.join("/");
+fn describe(changed: &[MountChange<'_>]) -> Vec<MountEvent> {
+    let described = |record: &MountChange<'_>| {
+        let path = record.path().get(1..)?.join("/");
         Some(MountEvent {
-            operation: match record.change {
+            operation: match record.change() {
                 RecordChange::Deleted => "delete",
                 RecordChange::Created | RecordChange::Replaced => "write",
             },
@@ -155,7 +159,7 @@ fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = name(ctx.root(), readable(call)?);
-    let object = object::read(ctx.txn, &name)?.ok_or(Refusal::NotFound)?;
+    let object = object::read(&mut ctx.txn, &name)?.ok_or(Refusal::NotFound)?;
     let duration_s = shown_lease_s(&object).unwrap_or(ctx.mount.default_ttl_s());
     let lease = LeaseReply {
         lease_id: String::new(),
@@ -182,7 +186,7 @@ fn shown_lease_s(object: &Object) -> Option<u64> {
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = name(ctx.root(), writable(call)?);
-    object::replace(ctx.txn, &name, call)
+    object::replace(&mut ctx.txn, &name, call)
 }
 
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

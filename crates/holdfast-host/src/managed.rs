@@ -6,7 +6,7 @@
 //! The record contains the public key, and each signature is checked with it. So a node whose module has another key with the
 //! same label reports that, and does no harm.
 
-use holdfast_barrier::{Appended, FormatGate, Name, Stored};
+use holdfast_barrier::{Appended, Depth, FormatGate, Name, ScanGuard, Stored};
 use holdfast_contract::{
     BoxFuture, Call, Field, FieldKind, Fields, Guard, InertFields, KeyModules, Lookup, LookupError,
     ManagedResults, ManagedTasks, Refusal, Reply, Route, SysContext, SysMethod, Work, mounts,
@@ -17,7 +17,7 @@ use holdfast_engines::support::new_key;
 use holdfast_keys::{
     Hash, KeyType, ModuleError, ModuleRequest, ModuleTask, PublicKey, RsaPadding, Scheme,
 };
-use holdfast_types::{Class, NamespaceId};
+use holdfast_types::NamespaceId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;
@@ -86,7 +86,7 @@ pub static MANAGED_KEYS: &[Route] = &[
             SysMethod::delete(delete),
         ],
     )
-    .vault_requires_create(exists)
+    .sys_requires_create(exists)
     .guard(Guard::Sudo),
     Route::new(
         "managed-keys/pkcs11/{name}/test/sign",
@@ -94,7 +94,7 @@ pub static MANAGED_KEYS: &[Route] = &[
         &[NAME],
         &[SysMethod::query(test)],
     )
-    .vault_requires_create(exists)
+    .sys_requires_create(exists)
     .guard(Guard::Sudo),
 ];
 
@@ -120,9 +120,7 @@ impl Stored for ManagedKey {
 }
 
 fn records() -> Name {
-    Name::new(NamespaceId::ROOT, Class::Engine)
-        .with(mounts::SYSTEM.to_string())
-        .with("managed-key")
+    mounts::prefix(NamespaceId::ROOT, mounts::SYSTEM).with("managed-key")
 }
 
 fn exists(ctx: &mut SysContext<'_>, call: &Call) -> Result<bool, Refusal> {
@@ -380,7 +378,9 @@ const CURVES: [(&str, KeyType); 3] = [
 
 fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
-    listing::list(ctx, call, &records())
+    let guard = ScanGuard::PointInTime;
+    let names = ctx.txn.names(&records(), Depth::Children, guard)?;
+    Reply::keys(listing::page(call, names))
 }
 
 fn stored(ctx: &mut SysContext<'_>, call: &Call) -> Result<Arc<ManagedKey>, Refusal> {

@@ -42,4 +42,4 @@ pub static IDENTITY: Kind = Kind::new(
         oidc::FLOW_ROUTES,
     ],
 )
-.imports(&[import::IMPORTS, mfa::IMPORTS, oidc::IMPORTS]);
+.sys_imports(&[import::IMPORTS, mfa::IMPORTS, oidc::IMPORTS]);

@@ -17,7 +17,7 @@
 use crate::mfa;
 use holdfast_barrier::{Appended, FormatGate, Name, ScanGuard, Stored, Txn, TxnError};
 use holdfast_contract::{InertFields, MountEntry, Refusal, SysContext, mounts, normal_name};
-use holdfast_types::{CanonPath, Class, MountId, NamespaceId, hyphenated};
+use holdfast_types::{CanonPath, MountId, NamespaceId, hyphenated};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -254,7 +254,7 @@ impl<'a> Store<'a> {
     }
 
     pub(crate) fn root(&self) -> Name {
-        Name::new(self.namespace, Class::Engine).with(mounts::IDENTITY.to_string())
+        mounts::prefix(self.namespace, mounts::IDENTITY)
     }
 
     pub(crate) fn names<T: Record>(&self, index: &str) -> Name {

@@ -5,7 +5,7 @@
 use holdfast_barrier::{Appended, FormatGate, Name, ScanGuard, Stored, Txn, TxnError};
 use holdfast_contract::{Refusal, mounts};
 use holdfast_hcl::{self as syntax, Member, Node, SyntaxError};
-use holdfast_types::{Class, NamespaceId};
+use holdfast_types::NamespaceId;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -226,9 +226,7 @@ fn charset(block: Node, line: usize) -> Result<Charset, PasswordPolicyError> {
 
 /// The parent of all password policies of a namespace.
 fn root(namespace: NamespaceId) -> Name {
-    Name::new(namespace, Class::Engine)
-        .with(mounts::SYSTEM.to_string())
-        .with("password-policies")
+    mounts::prefix(namespace, mounts::SYSTEM).with("password-policies")
 }
 
 /// The names of all password policies, sorted.

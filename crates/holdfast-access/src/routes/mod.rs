@@ -28,7 +28,7 @@ fn caller<'a>(ctx: &SysContext<'a>) -> Result<&'a Caller, Refusal> {
 fn own_token(ctx: &mut SysContext<'_>) -> Result<Valid, Refusal> {
     let caller = caller(ctx)?;
     if caller.token_key.is_empty() {
-        return find(ctx.txn, &caller.token)?.ok_or(Refusal::Denied);
+        return find(ctx.txn, caller.token.expose(ctx.txn))?.ok_or(Refusal::Denied);
     }
     let key = caller.token_key.clone();
     let record = load(ctx.txn, &key)?.ok_or(Refusal::Denied)?;

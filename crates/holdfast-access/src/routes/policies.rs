@@ -7,11 +7,10 @@ use crate::policy::{
 use crate::token::WRAPPING_POLICY;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_barrier::{FormatGate, Name, Txn, TxnError};
+use holdfast_barrier::{FormatGate, Txn, TxnError};
 use holdfast_contract::{
     Call, Field, FieldKind, Fields, Object, Refusal, Reply, Route, SysContext, SysMethod, mounts,
 };
-use holdfast_types::Class;
 use holdfast_types::limits::POLICY_TEXT_BYTES_MAX;
 use holdfast_types::rfc3339;
 use serde_json::{Value as Json, json};
@@ -355,9 +354,7 @@ fn missing_groups(ctx: &mut SysContext<'_>, policy: &Policy) -> Result<Vec<Strin
     let factors = constraints.flat_map(|found| found.control.of(&Capability::ALL).factors);
     let names: BTreeSet<String> = factors.flat_map(|factor| factor.group_names).collect();
     // `holdfast-identity` stores these records. It depends on this crate.
-    let groups = Name::new(ctx.namespace, Class::Engine)
-        .with(mounts::IDENTITY.to_string())
-        .with("group-name");
+    let groups = mounts::prefix(ctx.namespace, mounts::IDENTITY).with("group-name");
     let mut missing = Vec::new();
     for name in names {
         // This only warns, so the commit need not verify it.

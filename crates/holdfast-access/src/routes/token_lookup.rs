@@ -10,7 +10,7 @@ pub(super) fn calling_token(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply,
     // The token of an inline authentication is for one request. Whoever knew it could use it for more.
     let id = match ctx.client.inline_auth {
         InlineAuth::Caller => "",
-        _ => &caller.token,
+        _ => caller.token.expose(ctx.txn),
     };
     let mut data = response::lookup(id, &own.record, ctx.stamp_ms());
     if let Some(identity) = &caller.identity {
@@ -23,7 +23,7 @@ pub(super) fn by_token(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, R
     let Ok(token) = given_token(call) else {
         return calling_token(ctx, call);
     };
-    if *caller(ctx)?.token == token {
+    if caller(ctx)?.token.expose(ctx.txn) == token {
         return calling_token(ctx, call);
     }
     let valid = find_token(ctx, token)?.ok_or(Refusal::DeniedWith("bad token"))?;

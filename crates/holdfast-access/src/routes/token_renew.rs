@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 pub(super) fn calling_token(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let own = own_token(ctx)?;
-    let token = caller(ctx)?.token.as_str();
+    let token = caller(ctx)?.token.expose(ctx.txn);
     run(ctx, call, &own, token)
 }
 
 pub(super) fn by_token(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let token = given_token(call)?;
-    if *caller(ctx)?.token == token {
+    if caller(ctx)?.token.expose(ctx.txn) == token {
         return calling_token(ctx, call);
     }
     let valid = find_token(ctx, token)?;
@@ -86,7 +86,7 @@ fn issuer_bounds(ctx: &mut SysContext<'_>, issuer: &Issuer) -> Result<(Bounds, u
     let kind = mount.kind(ctx.kinds);
     let renew = kind.and_then(|kind| kind.renew_login);
     let renew = renew.ok_or(Refusal::Internal("auth method does not support renewal"))?;
-    let settings = renew(&mut ctx.on_mount(&mount), issuer)?;
+    let settings = renew(&mut ctx.confined_to(&mount), issuer)?;
     Ok((
         Bounds::of_login(&mount, settings.max_ttl_s),
         settings.period_s,

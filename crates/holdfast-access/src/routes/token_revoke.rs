@@ -46,7 +46,7 @@ pub(super) fn by_accessor(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply
 /// The key of the given token, if it is valid.
 fn given_key(ctx: &mut SysContext<'_>, call: &Call) -> Result<Option<String>, Refusal> {
     let token = given_token(call)?;
-    if *caller(ctx)?.token == token {
+    if caller(ctx)?.token.expose(ctx.txn) == token {
         let key = caller(ctx)?.token_key.clone();
         check_revocable(&key)?;
         return Ok(Some(key));

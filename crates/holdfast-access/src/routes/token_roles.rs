@@ -8,8 +8,8 @@ use holdfast_contract::{
     Call, Field, FieldKind, Fields, Object, Refusal, Reply, Route, SysContext, SysMethod,
     TOKEN_FIELDS, TOKEN_POLICIES, TokenSettings, TokenType, join, mounts, pattern, shown_networks,
 };
+use holdfast_types::CanonPath;
 use holdfast_types::limits::TOKEN_POLICIES_MAX;
-use holdfast_types::{CanonPath, Class};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use std::sync::Arc;
@@ -105,7 +105,7 @@ pub(super) static ROUTES: &[Route] = &[
         ],
     )
     .merges()
-    .exists(exists),
+    .sys_exists(exists),
 ];
 
 /// A token role.
@@ -242,7 +242,7 @@ pub(super) fn load(ctx: &mut SysContext<'_>, name: &str) -> Result<Option<Arc<Ro
 
 /// The settings that a token's role has now, for a renewal.
 pub(super) fn settings_of(txn: &mut Txn, token: &TokenRecord) -> Result<TokenSettings, Refusal> {
-    let root = Name::new(token.namespace, Class::Engine).with(mounts::TOKEN.to_string());
+    let root = mounts::prefix(token.namespace, mounts::TOKEN);
     let role = txn.load::<Role>(&root.with("role").with(token.role.as_str()))?;
     let role = role.ok_or_else(|| {
         Refusal::Invalid(format!(

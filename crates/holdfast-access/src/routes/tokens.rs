@@ -14,7 +14,7 @@ pub static TOKENS: Kind = Kind::new(
     "Tokens: create, look up, renew and revoke.",
     &[TOKEN_ROUTES, token_roles::ROUTES, imported::batch::ROUTES],
 )
-.imports(&[imported::IMPORTS]);
+.sys_imports(&[imported::IMPORTS]);
 
 static TOKEN_ROUTES: &[Route] = &[
     Route::new(

@@ -4,13 +4,12 @@ use super::keys::{load, namespace_anchor, stored_key, token_name};
 use super::record::{Expiry, State, TokenRecord};
 use super::{batch, imported};
 use holdfast_barrier::{Txn, TxnError};
-use holdfast_contract::{Caller, Refusal, admits, namespaces};
+use holdfast_contract::{Caller, CallerToken, Refusal, admits, namespaces};
 use holdfast_lease::{Expiring, reschedule};
 use holdfast_types::NamespaceId;
 use holdfast_types::limits::{TOKEN_BYTES_MAX, TOKEN_DEPTH_MAX};
 use std::net::IpAddr;
 use std::sync::Arc;
-use zeroize::Zeroizing;
 
 /// A valid token.
 pub(crate) struct Valid {
@@ -79,7 +78,7 @@ pub fn authenticate(
         _ => (valid.key.clone(), u64::MAX),
     };
     let caller = Caller {
-        token: Zeroizing::new(token.to_owned()),
+        token: CallerToken::new(token),
         accessor: record.accessor.clone(),
         policies: record.policies.clone(),
         display_name: record.display_name.clone(),

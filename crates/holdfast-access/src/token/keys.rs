@@ -6,7 +6,7 @@
 use super::imported::spelling;
 use super::record::{AccessorRecord, TokenRecord};
 use holdfast_barrier::{HmacPurpose, Name, ScanGuard, Txn, TxnError};
-use holdfast_contract::mounts::CUBBYHOLE;
+use holdfast_contract::mounts::{self, CUBBYHOLE};
 use holdfast_types::{Class, MountId, NamespaceId};
 use std::sync::Arc;
 
@@ -82,9 +82,7 @@ pub(crate) fn is_anchor(key: &str) -> bool {
 
 /// The parent name of all records in a token's cubbyhole.
 pub(crate) fn cubbyhole_name(namespace: NamespaceId, key: &str) -> Name {
-    Name::new(namespace, Class::Engine)
-        .with(CUBBYHOLE.to_string())
-        .with(key)
+    mounts::prefix(namespace, CUBBYHOLE).with(key)
 }
 
 pub(crate) fn load(txn: &mut Txn, key: &str) -> Result<Option<Arc<TokenRecord>>, TxnError> {

@@ -9,8 +9,9 @@ use super::secret_id::{self, SecretId};
 use crate::import::{check_case, hash, request, stored_name};
 use crate::short;
 use hmac::{Hmac, KeyInit, Mac};
-use holdfast_barrier::{Name, Stored, TxnError};
-use holdfast_contract::{Context, Import, Object, Refusal, check_networks, described};
+use holdfast_contract::{
+    Context, Import, MountName, Object, Refusal, Stored, TxnError, check_networks, described,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use sha2::Sha256;
@@ -71,7 +72,7 @@ impl Stored for Link {
     const VERSION: u8 = 1;
 }
 
-fn link_name(ctx: &Context<'_>, role_key: &str, hmac: &str) -> Name {
+fn link_name(ctx: &Context<'_>, role_key: &str, hmac: &str) -> MountName {
     ctx.root().with("imported").with(role_key).with(hmac)
 }
 
@@ -143,7 +144,7 @@ fn remove_role(ctx: &mut Context<'_>, key: &str) -> Result<(), Refusal> {
 struct Target<'a> {
     role: Arc<Role>,
     hmac: &'a str,
-    name: Name,
+    name: MountName,
     link: Option<Arc<Link>>,
 }
 

@@ -2,9 +2,9 @@
 
 use super::role::{ROLE_ID_BYTES_MAX, Role, record_name};
 use super::secret_id::{self, SECRET_ID_BYTES_MAX};
-use holdfast_barrier::{Name, Txn, TxnError};
 use holdfast_contract::{
-    Call, Context, Issuer, Login, Refusal, Reply, TokenSettings, admits, shown_networks,
+    Call, Context, Issuer, Login, MountTxn, Refusal, Reply, TokenSettings, TxnError, admits,
+    shown_networks,
 };
 use serde_json::{Map, Value as Json};
 
@@ -18,8 +18,7 @@ pub(super) fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
     if role_id.len() > ROLE_ID_BYTES_MAX || secret_id.len() > SECRET_ID_BYTES_MAX {
         return Err(Refusal::Invalid("invalid role or secret ID".to_owned()));
     }
-    let root = ctx.root();
-    let role_id = stored_role_id(ctx.txn, &root, role_id)?;
+    let role_id = stored_role_id(&mut ctx.txn, role_id)?;
     let mut login = verify(ctx, role_id, secret_id)?;
     if login.is_none() && secret_id.trim() != secret_id {
         login = verify(ctx, role_id, secret_id.trim())?;
@@ -35,11 +34,10 @@ pub(super) fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
 }
 
 /// An ID from a file ends with a line break. It is kept only if the role's own ID has it.
-fn stored_role_id<'a>(txn: &mut Txn, root: &Name, given: &'a str) -> Result<&'a str, TxnError> {
+fn stored_role_id<'a>(txn: &mut MountTxn<'_>, given: &'a str) -> Result<&'a str, TxnError> {
     let trimmed = given.trim();
-    let is_exact = trimmed.is_empty()
-        || trimmed == given
-        || txn.contains(&record_name(root.clone(), given))?;
+    let is_exact =
+        trimmed.is_empty() || trimmed == given || txn.contains(&record_name(txn.root(), given))?;
     Ok(if is_exact { given } else { trimmed })
 }
 
@@ -105,14 +103,13 @@ pub(super) fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSetti
 
 /// The name of the role that a login request gives by its ID.
 pub(super) fn role_name(
-    txn: &mut Txn,
-    root: &Name,
+    txn: &mut MountTxn<'_>,
     body: &Map<String, Json>,
 ) -> Result<Option<String>, TxnError> {
     let Some(role_id) = body.get("role_id").and_then(Json::as_str) else {
         return Ok(None);
     };
-    let role_id = stored_role_id(txn, root, role_id)?;
-    let role = txn.load::<Role>(&record_name(root.clone(), role_id))?;
+    let role_id = stored_role_id(txn, role_id)?;
+    let role = txn.load::<Role>(&record_name(txn.root(), role_id))?;
     Ok(role.map(|role| role.name.clone()))
 }

@@ -4,10 +4,9 @@ use super::{import, secret_id};
 use crate::fields::CustomMetadata;
 use crate::requests::{names_below, role_stored};
 use crate::written::{Written, deprecated_name};
-use holdfast_barrier::{Appended, FormatGate, Name, Stored};
 use holdfast_contract::{
-    Call, Context, Fields, Object, Operation, Refusal, Reply, TokenSettings, TokenType,
-    check_networks,
+    Appended, Call, Context, Fields, FormatGate, MountName, Object, Operation, Refusal, Reply,
+    Stored, TokenSettings, TokenType, check_networks,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -69,11 +68,11 @@ pub(super) fn random_id(ctx: &Context<'_>) -> String {
     holdfast_types::hyphenated(random)
 }
 
-fn names(ctx: &Context<'_>) -> Name {
+fn names(ctx: &Context<'_>) -> MountName {
     ctx.root().with("name")
 }
 
-pub(super) fn record_name(root: Name, role_id: &str) -> Name {
+pub(super) fn record_name(root: MountName, role_id: &str) -> MountName {
     root.with("role").with(role_id)
 }
 

@@ -5,9 +5,9 @@ use super::role::{self, Role};
 use crate::requests::names_below;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_barrier::{Appended, FormatGate, HmacPurpose, Name, RestoreId, Stored, TxnError};
 use holdfast_contract::{
-    Call, Context, Refusal, Reply, check_networks, contains_networks, value_of,
+    Appended, Call, Context, FormatGate, MountHmac, MountName, Refusal, Reply, RestoreId, Stored,
+    TxnError, check_networks, contains_networks, value_of,
 };
 use holdfast_contract::{FieldKind, Value};
 use holdfast_types::limits::{TOKEN_META_BYTES_MAX, TOKEN_META_MAX};
@@ -73,13 +73,13 @@ pub(super) fn accessor(
 /// The accessor of a secret ID that was not imported: a keyed hash, in the form of a UUID.
 pub(super) fn own_accessor(ctx: &Context<'_>, role_key: &str, secret_id: &str) -> String {
     let parts = [role_key.as_bytes(), b"\0", secret_id.as_bytes()];
-    let digest = ctx.txn.hmac(HmacPurpose::APPROLE_SECRET_ID, &parts);
+    let digest = ctx.txn.hmac(MountHmac::AppRoleSecretId, &parts);
     let mut start = [0; 16];
     start.copy_from_slice(&digest[..16]);
     holdfast_types::hyphenated(start)
 }
 
-fn names(ctx: &Context<'_>, role_key: &str) -> Name {
+fn names(ctx: &Context<'_>, role_key: &str) -> MountName {
     ctx.root().with(FOLDER).with(role_key)
 }
 

@@ -3,9 +3,9 @@
 use crate::fields::{enforced, inert_text, text};
 use crate::requests::names_below;
 use crate::short;
-use holdfast_barrier::{FormatGate, Name, Stored, TxnError};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, InertFields, Method, Refusal, Reply, Route,
+    Call, Context, Field, FieldKind, FormatGate, InertFields, Method, MountName, Refusal, Reply,
+    Route, Stored, TxnError,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -57,7 +57,7 @@ impl Stored for StsRole {
     const VERSION: u8 = 1;
 }
 
-fn stored_name(ctx: &Context<'_>, call: &Call) -> Name {
+fn stored_name(ctx: &Context<'_>, call: &Call) -> MountName {
     ctx.root().with("sts").with(call.param("account_id"))
 }
 

@@ -5,12 +5,11 @@ use crate::fields::{enforced, flag, inert_text, list, text};
 use crate::requests::texts;
 use crate::short;
 use crate::written::Written;
-use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_connectors::aws::{Account, Key, region};
 use holdfast_connectors::http::is_protected;
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Fields, InertFields, Method, Object, Refusal, Reply, Route,
-    Value, join,
+    Appended, Call, Context, Field, FieldKind, Fields, FormatGate, InertFields, Method, Object,
+    Refusal, Reply, Route, Stored, Value, join,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;

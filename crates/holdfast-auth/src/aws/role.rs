@@ -7,10 +7,9 @@ use crate::fields::{
 use crate::requests::{list_roles, role_stored, texts};
 use crate::short;
 use crate::written::Written;
-use holdfast_barrier::{Appended, FormatGate, Name, Stored};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, InertFields, Method, Refusal, Reply, Route, TokenSettings,
-    join,
+    Appended, Call, Context, Field, FieldKind, FormatGate, InertFields, Method, MountName, Refusal,
+    Reply, Route, Stored, TokenSettings, join,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -142,7 +141,7 @@ impl Role {
     }
 }
 
-fn stored_name(ctx: &Context<'_>, role: &str) -> Name {
+fn stored_name(ctx: &Context<'_>, role: &str) -> MountName {
     ctx.root().with("role").with(role)
 }
 

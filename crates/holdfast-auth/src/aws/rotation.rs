@@ -46,7 +46,7 @@ fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     account
         .check()
         .map_err(|why| Refusal::Invalid(why.to_string()))?;
-    ctx.lookups.changes = true;
+    ctx.allow_changes();
     // An empty name stands for the owner of the key.
     let user = String::new();
     let reply = if config.retiring_key.is_empty() {

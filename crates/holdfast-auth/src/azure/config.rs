@@ -3,11 +3,11 @@
 use super::refused;
 use crate::fields::{ROTATION_FIELDS, public, text};
 use crate::short;
-use holdfast_barrier::{Name, Stored};
 use holdfast_connectors::azure::{Cloud, Tenant};
 use holdfast_connectors::http::{is_ca_pem, is_protected};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, InertFields, Method, Refusal, Reply, Route, join,
+    Call, Context, Field, FieldKind, InertFields, Method, MountName, Refusal, Reply, Route, Stored,
+    join,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -126,7 +126,7 @@ pub(super) struct Rotation {
     pub(super) ends_s: Option<u64>,
 }
 
-fn stored_name(ctx: &Context<'_>) -> Name {
+fn stored_name(ctx: &Context<'_>) -> MountName {
     ctx.root().with("config")
 }
 

@@ -13,11 +13,10 @@ use crate::fields::{public, text};
 use crate::requests::display_name;
 use crate::short;
 use config::Config;
-use holdfast_barrier::FormatGate;
 use holdfast_connectors::http::Error;
 use holdfast_contract::{
-    AliasMetadata, Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login, LookupError,
-    Method, Refusal, Reply, Route, TokenSettings,
+    AliasMetadata, Call, Class, Context, Field, FieldKind, FormatGate, Guard, Issuer, Kind, Login,
+    LookupError, Method, Refusal, Reply, Route, TokenSettings,
 };
 use place::Place;
 use token::Identity;

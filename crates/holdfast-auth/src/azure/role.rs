@@ -8,9 +8,9 @@ use crate::fields::{
 use crate::requests::{list_roles, role_stored, texts};
 use crate::short;
 use crate::written::Written;
-use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Method, Refusal, Reply, Route, TokenSettings, join,
+    Call, Context, Field, FieldKind, Method, MountName, Refusal, Reply, Route, Stored,
+    TokenSettings, join,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -146,7 +146,7 @@ impl Role {
     }
 }
 
-fn stored_name(ctx: &Context<'_>, role: &str) -> Name {
+fn stored_name(ctx: &Context<'_>, role: &str) -> MountName {
     ctx.root().with("role").with(role)
 }
 

@@ -71,7 +71,7 @@ fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
             "config has no client_id and client_secret to rotate",
         ));
     }
-    ctx.lookups.changes = true;
+    ctx.allow_changes();
     let reply = if !config.rotation.old_key_id.is_empty() {
         let old = std::mem::take(&mut config.rotation.old_key_id);
         ctx.lookup(&Remove(tenant, old))?;

@@ -12,10 +12,10 @@ use crate::fields::{LOGIN_FIELDS, flag, login_fields_with, public, text};
 use crate::requests::{display_name, list_roles, names_below, role_stored};
 use crate::{ROLES_MAX, short};
 use certificate::Certificate;
-use holdfast_barrier::{Appended, FormatGate, ScanGuard, Stored};
 use holdfast_contract::{
-    AliasMetadata, Call, Class, Context, Field, FieldKind, Guard, InertFields, Issuer, Kind, Login,
-    Method, Refusal, Reply, Route, TokenSettings, join,
+    AliasMetadata, Appended, Call, Class, Context, Field, FieldKind, FormatGate, Guard,
+    InertFields, Issuer, Kind, Login, Method, Refusal, Reply, Route, ScanGuard, Stored,
+    TokenSettings, join,
 };
 use holdfast_keys::{PemKind, pem_block};
 use role::Role;

@@ -5,8 +5,10 @@ use super::ocsp;
 use crate::fields::{CustomMetadata, list, text, update_settings};
 use crate::requests::texts;
 use crate::written::Written;
-use holdfast_barrier::{Appended, FormatGate, Stored};
-use holdfast_contract::{Context, Field, Fields, Object, Refusal, TokenSettings, join, pattern};
+use holdfast_contract::{
+    Appended, Context, Field, Fields, FormatGate, Object, Refusal, Stored, TokenSettings, join,
+    pattern,
+};
 use holdfast_keys::{PemKind, pem_blocks};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;

@@ -4,8 +4,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use holdfast_barrier::Stored;
-use holdfast_contract::{Call, Context, Refusal, Reply};
+use holdfast_contract::{Call, Context, Refusal, Reply, Stored};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, SerialNumber, SubjectPublicKeyInfo,

@@ -5,8 +5,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use holdfast_barrier::HmacPurpose;
-use holdfast_contract::Context;
+use holdfast_contract::{Context, MountHmac};
 use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
 
@@ -62,11 +61,7 @@ impl Code {
 }
 
 fn proof(ctx: &Context<'_>, id: &[u8; PART], name: &str) -> [u8; PART] {
-    let mount = ctx.mount.id.to_string();
-    let hash = ctx.txn.hmac(
-        HmacPurpose::DEVICE_CODE,
-        &[mount.as_bytes(), b"\0", id, name.as_bytes()],
-    );
+    let hash = ctx.txn.hmac(MountHmac::DeviceCode, &[id, name.as_bytes()]);
     let mut proof = [0; PART];
     proof.copy_from_slice(&hash[..PART]);
     proof

@@ -18,10 +18,9 @@ use crate::fields::{public, text};
 use crate::requests::display_name;
 use authority::{Authority, Subject};
 use code::Code;
-use holdfast_barrier::Stored;
 use holdfast_contract::{
     Call, Class, Client, Context, Field, FieldKind, Guard, Issuer, Kind, LastRead, Login, Method,
-    Refusal, Reply, Route, TOKEN_FIELDS, TokenSettings, join,
+    Refusal, Reply, Route, Stored, TOKEN_FIELDS, TokenSettings, join,
 };
 use record::{
     Device, credential, devices, is_name, key_owner, last_login, list, load, name_of, read, store,
@@ -493,7 +492,7 @@ fn revoke(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn has_ended(ctx: &mut Context<'_>, device: &Device) -> Result<bool, Refusal> {
-    let (credential, txn) = (credential(ctx, device), &mut *ctx.txn);
+    let (credential, txn) = (credential(ctx, device), &mut ctx.txn);
     Ok(txn.has_ended(&credential, device.after_restore, device.enrolled_ms)?)
 }
 

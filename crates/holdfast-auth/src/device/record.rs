@@ -2,8 +2,10 @@
 
 use super::code;
 use crate::requests::names_below;
-use holdfast_barrier::{Appended, FormatGate, Name, RestoreId, Stored};
-use holdfast_contract::{Call, Context, LastRead, Object, Refusal, Reply, TokenSettings};
+use holdfast_contract::{
+    Appended, Call, Context, FormatGate, LastRead, MountName, Object, Refusal, Reply, RestoreId,
+    Stored, TokenSettings,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use std::sync::Arc;
@@ -69,15 +71,15 @@ pub(super) fn name_of(call: &Call) -> Result<&str, Refusal> {
     Err(Refusal::field("name", &text))
 }
 
-pub(super) fn devices(ctx: &Context<'_>) -> Name {
+pub(super) fn devices(ctx: &Context<'_>) -> MountName {
     ctx.root().with(FOLDER)
 }
 
-pub(super) fn last_login(ctx: &Context<'_>, name: &str) -> Name {
+pub(super) fn last_login(ctx: &Context<'_>, name: &str) -> MountName {
     ctx.root().with("login").with(name)
 }
 
-pub(super) fn key_owner(ctx: &Context<'_>, key: &str) -> Name {
+pub(super) fn key_owner(ctx: &Context<'_>, key: &str) -> MountName {
     ctx.root().with("key").with(key)
 }
 

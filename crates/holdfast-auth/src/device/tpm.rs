@@ -11,8 +11,7 @@ use aes::Aes128Enc;
 use aes::cipher::{Array, BlockCipherEncrypt, KeyInit};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_barrier::HmacPurpose;
-use holdfast_contract::{Call, Context, Refusal, Reply};
+use holdfast_contract::{Call, Context, MountHmac, Refusal, Reply};
 use holdfast_keys::{Hash, PublicKey};
 use rustls_pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use serde_json::json;
@@ -45,8 +44,8 @@ const ENDORSEMENT: KeyUsage = KeyUsage::required_if_present(&[0x67, 0x81, 0x05, 
 const FILE_HEADER: [u8; 8] = [0xba, 0xdc, 0xc0, 0xde, 0, 0, 0, 1];
 
 fn secret(ctx: &Context<'_>, presented: &Presented<'_>) -> Zeroizing<[u8; 32]> {
-    let message = format!("{}\0{}", ctx.mount.id, presented.key);
-    Zeroizing::new(ctx.txn.hmac(HmacPurpose::DEVICE_TPM, &[message.as_bytes()]))
+    let key = presented.key.as_bytes();
+    Zeroizing::new(ctx.txn.hmac(MountHmac::DeviceTpm, &[key]))
 }
 
 /// Checks what a device found in its credential.

@@ -2,12 +2,11 @@
 
 use crate::fields::{ROTATION_FIELDS, inert_text, list, public, show_inert, text};
 use crate::short;
-use holdfast_barrier::Stored;
 use holdfast_connectors::google::{KeyFile, ServiceAccount};
 use holdfast_connectors::http::is_protected;
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, InertFields, Method, Object, Refusal, Reply, Route,
-    join,
+    Stored, join,
 };
 use holdfast_keys::PrivateKey;
 use holdfast_types::NamespaceId;

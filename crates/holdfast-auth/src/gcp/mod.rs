@@ -15,12 +15,11 @@ use crate::requests::{display_name, log_refused};
 use crate::short;
 use claims::Proof;
 use config::Config;
-use holdfast_barrier::FormatGate;
 use holdfast_connectors::google::Account;
 use holdfast_connectors::jwt::TOKEN_BYTES_MAX;
 use holdfast_contract::{
-    Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login, Method, Refusal, Reply,
-    Route, TokenSettings,
+    Call, Class, Context, Field, FieldKind, FormatGate, Guard, Issuer, Kind, Login, Method,
+    Refusal, Reply, Route, TokenSettings,
 };
 use lookups::{Ancestry, Describe, Inspect, Verify};
 use role::{Role, Type};

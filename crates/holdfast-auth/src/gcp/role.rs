@@ -5,10 +5,10 @@ use crate::fields::{CustomMetadata, LOGIN_FIELDS, flag, list, public, text, upda
 use crate::requests::{list_roles, role_stored, texts};
 use crate::short;
 use crate::written::Written;
-use holdfast_barrier::{Name, Stored};
 use holdfast_connectors::google::Account;
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Fields, Method, Refusal, Reply, Route, TokenSettings, join,
+    Call, Context, Field, FieldKind, Fields, Method, MountName, Refusal, Reply, Route, Stored,
+    TokenSettings, join,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -235,7 +235,7 @@ impl Role {
     }
 }
 
-fn stored_name(ctx: &Context<'_>, role: &str) -> Name {
+fn stored_name(ctx: &Context<'_>, role: &str) -> MountName {
     ctx.root().with("role").with(role)
 }
 

@@ -112,7 +112,7 @@ fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         ));
     };
     let by = own.account(&endpoint)?;
-    ctx.lookups.changes = true;
+    ctx.allow_changes();
     let reply = if !own.old_key_id.is_empty() {
         let (project, id) = (own.project.clone(), std::mem::take(&mut own.old_key_id));
         ctx.lookup(&Delete { by, project, id })?;

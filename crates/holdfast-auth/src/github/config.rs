@@ -4,12 +4,11 @@ use crate::fields::{CustomMetadata, LOGIN_FIELDS, public, text, update_settings}
 use crate::import::{self, Description};
 use crate::short;
 use crate::written::Written;
-use holdfast_barrier::Stored;
 use holdfast_connectors::github_users::Api;
 use holdfast_connectors::http::is_protected;
 use holdfast_contract::{
     BoxFuture, Call, Context, Field, FieldKind, Fields, Lookup, LookupError, Method, Refusal,
-    Reply, Route, TokenSettings, Work, described, join,
+    Reply, Route, Stored, TokenSettings, Work, described, join,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};

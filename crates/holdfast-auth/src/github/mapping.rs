@@ -3,9 +3,9 @@
 use crate::fields::public;
 use crate::requests::{check_policies, names_below, texts};
 use crate::{NAME_BYTES_MAX, short};
-use holdfast_barrier::{Name, Stored};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Method, Object, Refusal, Reply, Route, normal_name,
+    Call, Context, Field, FieldKind, Method, MountName, Object, Refusal, Reply, Route, Stored,
+    normal_name,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -79,12 +79,12 @@ pub(super) fn policies(
 }
 
 /// The directory of the map in the call's path.
-fn directory(ctx: &Context<'_>, call: &Call) -> Name {
+fn directory(ctx: &Context<'_>, call: &Call) -> MountName {
     ctx.root()
         .with(call.path.segments().nth(1).unwrap_or_default())
 }
 
-fn stored_name(ctx: &Context<'_>, call: &Call) -> Name {
+fn stored_name(ctx: &Context<'_>, call: &Call) -> MountName {
     directory(ctx, call).with(call.param("key"))
 }
 

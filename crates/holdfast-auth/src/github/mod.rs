@@ -13,11 +13,10 @@ mod mapping;
 
 use crate::requests::display_name;
 use config::Config;
-use holdfast_barrier::FormatGate;
 use holdfast_connectors::github_users::{Api, Member, Membership};
 use holdfast_contract::{
-    BoxFuture, Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login, Lookup,
-    LookupError, Method, Refusal, Reply, Route, TokenSettings, Work,
+    BoxFuture, Call, Class, Context, Field, FieldKind, FormatGate, Guard, Issuer, Kind, Login,
+    Lookup, LookupError, Method, Refusal, Reply, Route, TokenSettings, Work,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;

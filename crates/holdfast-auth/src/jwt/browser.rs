@@ -21,11 +21,11 @@ use crate::fields::{flag, text};
 use crate::requests::log_refused;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use holdfast_barrier::{HmacPurpose, Name, ScanGuard, Stored};
 use holdfast_connectors::jwt::Claims;
 use holdfast_connectors::oidc::{Grant, Granted, Provider};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Guard, Job, Method, Refusal, Reply, Route,
+    Call, Context, Field, FieldKind, Guard, Job, JobFn, Method, MountHmac, MountName, Refusal,
+    Reply, Route, ScanGuard, Stored,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -121,7 +121,7 @@ pub(super) static ROUTES: &[Route] = &[
 pub(super) static JOBS: &[Job] = &[Job {
     name: "expired-states",
     every: Duration::from_secs(3600),
-    run: forget_expired,
+    run: JobFn::Confined(forget_expired),
 }];
 
 /// A login that someone has started.
@@ -151,8 +151,7 @@ impl Stored for Used {
 
 /// A keyed hash that only this mount can compute.
 fn keyed(ctx: &Context<'_>, purpose: &[u8; 8], text: &[u8]) -> [u8; 32] {
-    ctx.txn
-        .hmac(HmacPurpose::OIDC_LOGIN, &[purpose, &ctx.mount.id.0, text])
+    ctx.txn.hmac(MountHmac::OidcLogin(*purpose), &[text])
 }
 
 impl Attempt {
@@ -189,7 +188,7 @@ impl Attempt {
     }
 
     /// Where the record of the state is. Records are grouped by time, so that expired ones are deleted unread.
-    fn record(&self, ctx: &Context<'_>) -> Name {
+    fn record(&self, ctx: &Context<'_>) -> MountName {
         let id = u128::from_be_bytes(self.id);
         let period = self.started_ms / STATE_MS;
         let names = [format!("{period}"), format!("{id:032x}")];

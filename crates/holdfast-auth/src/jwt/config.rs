@@ -6,12 +6,12 @@ use crate::fields::{flag, list, public, text};
 use crate::import::{self, Description};
 use crate::requests::{pem_list, texts};
 use crate::written::Written;
-use holdfast_barrier::{Appended, FormatGate, Name, Stored};
 use holdfast_connectors::documents::Document;
 use holdfast_connectors::jwt::{ALGORITHMS, Keys, check_public_keys};
 use holdfast_connectors::oidc::Provider;
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, InertFields, Method, Refusal, Reply, Route, described, join,
+    Appended, Call, Context, Field, FieldKind, FormatGate, InertFields, Method, MountName, Refusal,
+    Reply, Route, Stored, described, join,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -175,7 +175,7 @@ impl KeySet {
     }
 }
 
-fn stored_name(ctx: &Context<'_>) -> Name {
+fn stored_name(ctx: &Context<'_>) -> MountName {
     ctx.root().with("config")
 }
 

@@ -6,11 +6,10 @@ use crate::fields::{
 use crate::requests::{list_roles, role_stored, texts};
 use crate::short;
 use crate::written::Written;
-use holdfast_barrier::{Appended, FormatGate, Name, Stored, Txn};
 use holdfast_contract::pattern::matches;
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Fields, Method, Object, Refusal, Reply, Route, TokenSettings,
-    join,
+    Appended, Call, Context, Field, FieldKind, Fields, FormatGate, Method, MountName, MountTxn,
+    Object, Refusal, Reply, Route, Stored, TokenSettings, join,
 };
 use holdfast_types::parse_duration;
 use serde::{Deserialize, Serialize};
@@ -245,7 +244,7 @@ impl Role {
     }
 
     /// Before the upgrade is complete, all nodes compare claims as text.
-    fn update_bound_claims(&mut self, txn: &Txn, fields: &Fields) -> Result<(), Refusal> {
+    fn update_bound_claims(&mut self, txn: &MountTxn<'_>, fields: &Fields) -> Result<(), Refusal> {
         let as_text = fields.boolean("bound_claims_as_text");
         self.bound_claims_as_text = as_text.unwrap_or(self.bound_claims_as_text);
         let written = match fields.json("bound_claims") {
@@ -408,7 +407,7 @@ fn bounds(given: &Json) -> Result<Vec<Bound>, Refusal> {
     bounds.ok_or_else(|| Refusal::field("bound_claims", "values must be strings or lists of them"))
 }
 
-fn stored_name(ctx: &Context<'_>, role: &str) -> Name {
+fn stored_name(ctx: &Context<'_>, role: &str) -> MountName {
     ctx.root().with("role").with(role)
 }
 
@@ -431,7 +430,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         },
         |role| (*role).clone(),
     );
-    role.update_bound_claims(ctx.txn, &call.fields)?;
+    role.update_bound_claims(&ctx.txn, &call.fields)?;
     role.update(call)?;
     role.written.keep_empty(&call.fields, NULLABLE);
     role.written.update(ctx, &call.fields, &role.settings)?;

@@ -12,14 +12,14 @@ use crate::requests::{display_name, list_roles, log_refused, pem_list, role_stor
 use crate::short;
 use crate::written::Written;
 use annotations::Annotations;
-use holdfast_barrier::{Appended, FormatGate, Name, Stored};
 use holdfast_connectors::http::{Error, is_ca_pem};
 use holdfast_connectors::jwt::{self, Claims, Keys};
 use holdfast_connectors::kubernetes::{Cluster, DOCUMENT_LIMITS, Selector, ServiceAccount};
 use holdfast_contract::pattern::matches;
 use holdfast_contract::{
-    AliasMetadata, BoxFuture, Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login,
-    Lookup, LookupError, Method, Refusal, Reply, Route, TokenSettings, Work, join,
+    AliasMetadata, Appended, BoxFuture, Call, Class, Context, Field, FieldKind, FormatGate, Guard,
+    Issuer, Kind, Login, Lookup, LookupError, Method, MountName, Refusal, Reply, Route, Stored,
+    TokenSettings, Work, join,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -196,11 +196,11 @@ impl Stored for Role {
     ];
 }
 
-fn config_name(ctx: &Context<'_>) -> Name {
+fn config_name(ctx: &Context<'_>) -> MountName {
     ctx.root().with("config")
 }
 
-fn role_name(ctx: &Context<'_>, role: &str) -> Name {
+fn role_name(ctx: &Context<'_>, role: &str) -> MountName {
     ctx.root().with("role").with(role)
 }
 

@@ -6,10 +6,10 @@ use crate::fields::{
     text, update_settings,
 };
 use crate::written::Written;
-use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_connectors::ldap::{Passwords, Server, is_url};
 use holdfast_contract::{
-    Context, Field, FieldKind, Fields, InertFields, Object, Refusal, TokenSettings, join,
+    Appended, Context, Field, FieldKind, Fields, FormatGate, InertFields, Object, Refusal, Stored,
+    TokenSettings, join,
 };
 use serde::{Deserialize, Serialize};
 use std::time::Duration;

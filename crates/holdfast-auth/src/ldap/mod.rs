@@ -15,10 +15,9 @@ use crate::requests::{check_policies, display_name, names_below, texts};
 use crate::short;
 use config::Config;
 use directory::{Ask, Found};
-use holdfast_barrier::Stored;
 use holdfast_contract::{
     AliasMetadata, Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login, Method,
-    Refusal, Reply, Route, TokenSettings, described, normal_name,
+    Refusal, Reply, Route, Stored, TokenSettings, described, normal_name,
 };
 use holdfast_types::CanonPath;
 use serde::{Deserialize, Serialize};

@@ -4,9 +4,10 @@
 //! passwords, and the next request finishes the same rotation.
 
 use super::config::Config;
-use holdfast_barrier::{FormatGate, TxnError};
 use holdfast_connectors::ldap::{Connection, Error, Passwords};
-use holdfast_contract::{BoxFuture, Call, Context, Lookup, LookupError, Refusal, Reply, Work};
+use holdfast_contract::{
+    BoxFuture, Call, Context, FormatGate, Lookup, LookupError, Refusal, Reply, TxnError, Work,
+};
 
 /// Sets [`Config::next_bindpass`].
 #[derive(Clone, PartialEq)]
@@ -63,7 +64,7 @@ pub(super) fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refu
         config.next_bindpass.push_str(&password);
         Reply::again()
     } else {
-        ctx.lookups.changes = true;
+        ctx.allow_changes();
         let refused = ctx.lookup(&SetPassword(target, kind))?;
         let next = std::mem::take(&mut config.next_bindpass);
         match &*refused {

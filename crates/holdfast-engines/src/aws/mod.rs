@@ -21,7 +21,7 @@ use crate::rotation;
 use crate::rotation::static_role::rotate;
 use crate::support::fields::{ROLE, duration, secret, text};
 use crate::support::named;
-use holdfast_contract::{Class, Field, Job, Kind, Method, Route};
+use holdfast_contract::{Class, Field, Job, JobFn, Kind, Method, Route};
 use static_role::StaticRole;
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ pub(crate) static AWS: Kind = Kind::new(
 .jobs(&[Job {
     name: ROTATE,
     every: Duration::from_secs(24 * 60 * 60),
-    run: rotation::run_job::<StaticRole>,
+    run: JobFn::Confined(rotation::run_job::<StaticRole>),
 }])
 .rotations(rotation::list::<StaticRole>)
 .imports(&[import::IMPORTS]);

@@ -4,8 +4,9 @@ use crate::support::fields::{ROLE, duration, list, map, text, with_nulls};
 use crate::support::named::Named;
 use crate::support::storage::Collection;
 use crate::support::{incomplete, input};
-use holdfast_barrier::{Appended, FormatGate, Stored};
-use holdfast_contract::{Call, Context, Field, Fields, Refusal, Reply};
+use holdfast_contract::{
+    Appended, Call, Context, Field, Fields, FormatGate, Refusal, Reply, Stored,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;

@@ -7,9 +7,10 @@ use crate::support::fields::{
 };
 use crate::support::storage::Singleton;
 use crate::support::{cloud, incomplete, input};
-use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_connectors::aws::{Account, Key, Task};
-use holdfast_contract::{Call, Context, Field, FieldKind, InertFields, Refusal, Reply};
+use holdfast_contract::{
+    Appended, Call, Context, Field, FieldKind, FormatGate, InertFields, Refusal, Reply, Stored,
+};
 use holdfast_types::{NamespaceId, format_go_duration};
 use serde::{Deserialize, Serialize};
 use serde_json::json;

@@ -6,9 +6,8 @@ use crate::rotation::{Credential, Rotating, Rotation};
 use crate::support::fields::{ROLE, joined, text};
 use crate::support::storage::Collection;
 use crate::support::{input, object};
-use holdfast_barrier::Stored;
 use holdfast_connectors::aws::Task;
-use holdfast_contract::{Call, Context, Field, Object, Refusal, Reply};
+use holdfast_contract::{Call, Context, Field, Object, Refusal, Reply, Stored};
 use holdfast_types::rfc3339_sortable;
 use serde::{Deserialize, Serialize};
 

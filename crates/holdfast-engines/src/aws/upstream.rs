@@ -48,7 +48,7 @@ pub(super) fn change(
     account: Account,
     task: Task,
 ) -> Result<Arc<Answer>, Refusal> {
-    ctx.lookups.changes = true;
+    ctx.allow_changes();
     ctx.lookup(&Change(account, task))
 }
 

@@ -8,9 +8,10 @@ use crate::support::fields::{
 };
 use crate::support::storage::Singleton;
 use crate::support::{incomplete, input};
-use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_connectors::azure::{Cloud, Tenant};
-use holdfast_contract::{Call, Context, Field, FieldKind, InertFields, Refusal, Reply};
+use holdfast_contract::{
+    Appended, Call, Context, Field, FieldKind, FormatGate, InertFields, Refusal, Reply, Stored,
+};
 use holdfast_types::NamespaceId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;

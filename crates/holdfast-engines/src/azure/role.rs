@@ -6,10 +6,11 @@ use crate::support::fields::{ROLE, duration, flag, list, public, refused, text};
 use crate::support::input;
 use crate::support::named::Named;
 use crate::support::storage::Collection;
-use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_connectors::azure::{Api, Tenant};
 use holdfast_connectors::http::Error;
-use holdfast_contract::{Call, Context, Field, FieldKind, Fields, Refusal, Reply, Work};
+use holdfast_contract::{
+    Appended, Call, Context, Field, FieldKind, Fields, FormatGate, Refusal, Reply, Stored, Work,
+};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};

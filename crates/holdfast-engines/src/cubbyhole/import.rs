@@ -5,8 +5,7 @@
 
 use crate::support::object;
 use crate::support::place::segments;
-use holdfast_barrier::{Name, Stored};
-use holdfast_contract::{Context, Import, Object, Refusal, described};
+use holdfast_contract::{Context, Import, MountName, Object, Refusal, Stored, described};
 use holdfast_types::CanonPath;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -38,8 +37,8 @@ impl Stored for ImportedSecrets {
 }
 
 struct Place {
-    cubbyhole: Name,
-    secret: Name,
+    cubbyhole: MountName,
+    secret: MountName,
     path: String,
     imported: ImportedSecrets,
 }
@@ -73,7 +72,7 @@ fn state(ctx: &mut Context<'_>, key: &str) -> Result<Option<Json>, Refusal> {
     let Some(place) = place(ctx, key)? else {
         return Ok(None);
     };
-    let current = object::read(ctx.txn, &place.secret)?;
+    let current = object::read(&mut ctx.txn, &place.secret)?;
     let current = current.as_ref().map(digest);
     let is_changed = current.as_ref() != place.imported.0.get(&place.path);
     Ok(is_changed.then(|| Json::from(current.unwrap_or_default())))
@@ -84,7 +83,7 @@ fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
     let Some(mut place) = place(ctx, key)? else {
         return Ok(());
     };
-    object::write(ctx.txn, &place.secret, &given.data)?;
+    object::write(&mut ctx.txn, &place.secret, &given.data)?;
     place.imported.0.insert(place.path, digest(&given.data));
     Ok(ctx.txn.store(&place.cubbyhole, &place.imported)?)
 }

@@ -9,8 +9,7 @@ use crate::support::fields::in_path;
 use crate::support::listing::{self, AFTER, LIMIT};
 use crate::support::object;
 use crate::support::place::{readable, segments, writable};
-use holdfast_barrier::Name;
-use holdfast_contract::{Call, Class, Context, Kind, Method, Refusal, Reply, Route};
+use holdfast_contract::{Call, Class, Context, Kind, Method, MountName, Refusal, Reply, Route};
 
 /// The cubbyhole engine.
 pub(crate) static CUBBYHOLE: Kind = Kind::new(
@@ -36,7 +35,7 @@ static ROUTES: &[Route] = &[Route::new(
 .payload()
 .exists(exists)];
 
-fn name(ctx: &Context<'_>, path: &str) -> Result<Name, Refusal> {
+fn name(ctx: &Context<'_>, path: &str) -> Result<MountName, Refusal> {
     let caller = ctx.caller.ok_or(Refusal::Denied)?;
     if caller.token_key.is_empty() {
         let text = "cubbyhole operations are only supported by service tokens";
@@ -53,14 +52,14 @@ fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = name(ctx, readable(call)?)?;
-    object::read(ctx.txn, &name)?
+    object::read(&mut ctx.txn, &name)?
         .map(Reply::data)
         .ok_or(Refusal::NotFound)
 }
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = name(ctx, writable(call)?)?;
-    object::replace(ctx.txn, &name, call)
+    object::replace(&mut ctx.txn, &name, call)
 }
 
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

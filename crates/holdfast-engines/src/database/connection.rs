@@ -4,9 +4,10 @@ use super::settings::{Connection, check_supported};
 use super::{ROTATE, database_plugins, root_rotation, upstream};
 use crate::support::storage::Collection;
 use crate::support::{incomplete, password};
-use holdfast_barrier::{FormatGate, ScanGuard};
 use holdfast_connectors::database::Server;
-use holdfast_contract::{Call, Context, Fields, Refusal, Reply, ignored_warning};
+use holdfast_contract::{
+    Call, Context, Fields, FormatGate, Refusal, Reply, ScanGuard, ignored_warning,
+};
 use holdfast_types::NamespaceId;
 use serde_json::json;
 use std::sync::Arc;

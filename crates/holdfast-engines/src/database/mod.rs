@@ -29,7 +29,7 @@ use crate::support::fields::{ROLE, in_path};
 use crate::support::listing::{AFTER, LIMIT};
 use crate::support::{input, named};
 use holdfast_contract::{
-    Class, Context, Field, Fields, Job, Kind, Method, Refusal, RotationStatus, Route,
+    Class, Context, Field, Fields, Job, JobFn, Kind, Method, Refusal, RotationStatus, Route,
 };
 use static_role::StaticRole;
 use std::time::Duration;
@@ -45,7 +45,7 @@ pub(crate) static DATABASE: Kind = Kind::new(
 .jobs(&[Job {
     name: ROTATE,
     every: Duration::from_secs(24 * 60 * 60),
-    run: run_job,
+    run: JobFn::Confined(run_job),
 }])
 .rotations(list_rotations)
 .imports(&[import::IMPORTS]);

@@ -6,11 +6,11 @@ use crate::support::fields::{ROLE, duration, statements, text};
 use crate::support::named::Named;
 use crate::support::storage::Collection;
 use crate::support::{incomplete, input, object, template};
-use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_connectors::database::plugin::NewAccount;
 use holdfast_connectors::database::{Action, System, Task, named_hosts};
 use holdfast_contract::{
-    Call, Context, Field, Lease, LeaseHandlers, LeaseState, NewLease, Object, Refusal, Reply,
+    Appended, Call, Context, Field, FormatGate, Lease, LeaseHandlers, LeaseState, NewLease, Object,
+    Refusal, Reply, Stored,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;

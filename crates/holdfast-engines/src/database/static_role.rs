@@ -6,9 +6,10 @@ use crate::rotation::{self, Credential, Rotating, Rotation};
 use crate::support::fields::{ROLE, flag, joined, public, refused, text};
 use crate::support::input;
 use crate::support::storage::Collection;
-use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_connectors::database::{Action, System, Task};
-use holdfast_contract::{Call, Context, Field, FieldKind, Object, Refusal, Reply};
+use holdfast_contract::{
+    Appended, Call, Context, Field, FieldKind, FormatGate, Object, Refusal, Reply, Stored,
+};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 

@@ -196,7 +196,7 @@ fn perform(
     account: Option<Account>,
 ) -> Result<Result<Done, String>, Refusal> {
     let target = Target::of(ctx, connection)?;
-    ctx.lookups.changes = true;
+    ctx.allow_changes();
     let change = Change {
         target,
         task,

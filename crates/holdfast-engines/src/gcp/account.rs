@@ -9,9 +9,10 @@ use crate::support::cloud::ask;
 use crate::support::fields::{duration, public, text};
 use crate::support::input;
 use crate::support::storage::Collection;
-use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_connectors::google::ALL_APIS;
-use holdfast_contract::{Call, Context, Field, FieldKind, Fields, Refusal, Reply};
+use holdfast_contract::{
+    Appended, Call, Context, Field, FieldKind, Fields, FormatGate, Refusal, Reply, Stored,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;

@@ -2,9 +2,8 @@
 
 use super::labelled_lists::labelled_lists;
 use data_encoding::BASE64_MIME;
-use holdfast_barrier::{FormatGate, TxnError};
 use holdfast_connectors::google::Resource;
-use holdfast_contract::{Context, Refusal};
+use holdfast_contract::{Context, FormatGate, Refusal, TxnError};
 use std::collections::BTreeMap;
 
 /// Maximum number of resources in the bindings of a Google Cloud roleset or static account.

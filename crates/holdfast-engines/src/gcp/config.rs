@@ -8,9 +8,11 @@ use crate::support::fields::{
 };
 use crate::support::storage::Singleton;
 use crate::support::{incomplete, input, new_key};
-use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_connectors::google::{Key, KeyFile, ServiceAccount};
-use holdfast_contract::{Call, Context, Field, FieldKind, InertFields, Object, Refusal, Reply};
+use holdfast_contract::{
+    Appended, Call, Context, Field, FieldKind, FormatGate, InertFields, Object, Refusal, Reply,
+    Stored,
+};
 use holdfast_keys::{KeyType, PrivateKey};
 use holdfast_types::NamespaceId;
 use serde::{Deserialize, Serialize};

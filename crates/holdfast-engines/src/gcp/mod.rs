@@ -22,7 +22,7 @@ mod upstream;
 
 use crate::support::fields::in_path;
 use crate::support::listing::{AFTER, LIMIT};
-use holdfast_contract::{Class, Field, Handler, Job, Kind, Method, Route};
+use holdfast_contract::{Class, Field, Handler, Job, JobFn, Kind, Method, Route};
 use std::time::Duration;
 
 /// The engine.
@@ -36,7 +36,7 @@ pub(crate) static GCP: Kind = Kind::new(
 .jobs(&[Job {
     name: roleset::CLEAN,
     every: Duration::from_secs(24 * 60 * 60),
-    run: roleset::clean,
+    run: JobFn::Confined(roleset::clean),
 }])
 .imports(&[import::IMPORTS]);
 

@@ -8,9 +8,8 @@ use super::upstream::{Impersonate, RemoveById, SignIn};
 use crate::support::cloud::ask;
 use crate::support::input;
 use crate::support::storage::Collection;
-use holdfast_barrier::Stored;
 use holdfast_connectors::google::{ALL_APIS, AccessToken, KeyFile, ServiceAccount};
-use holdfast_contract::{Call, Context, Refusal, Reply};
+use holdfast_contract::{Call, Context, Refusal, Reply, Stored};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 

@@ -5,9 +5,10 @@ use crate::support::fields::{ROLE, duration, flag, list, map, public, shown, tex
 use crate::support::input::{self, updated};
 use crate::support::named::{self, Named};
 use crate::support::storage::Collection;
-use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_connectors::kubernetes::{DOCUMENT_LIMITS, Selector, document};
-use holdfast_contract::{Call, Context, Field, FieldKind, Fields, Refusal, Reply, Route};
+use holdfast_contract::{
+    Appended, Call, Context, Field, FieldKind, Fields, FormatGate, Refusal, Reply, Route, Stored,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use std::collections::BTreeMap;

@@ -1,8 +1,7 @@
 //! Who created and deleted the versions of a secret, and who changed it last.
 
 use data_encoding::BASE64;
-use holdfast_barrier::FormatGate;
-use holdfast_contract::{Context, Refusal};
+use holdfast_contract::{Context, FormatGate, Refusal};
 use holdfast_types::NamespaceId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};

@@ -3,9 +3,9 @@
 use super::record::SecretRecord;
 use super::{inherited, leaked, metadata, names};
 use crate::support::listing;
-use holdfast_barrier::{Name, ScanGuard};
 use holdfast_contract::{
-    Call, Context, LastRead, Object, Refusal, Reply, SecretAge, StoredSecret, StoredSecrets,
+    Call, Context, LastRead, MountName, Object, Refusal, Reply, ScanGuard, SecretAge, StoredSecret,
+    StoredSecrets,
 };
 use holdfast_types::limits::LIST_KEYS_MAX;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,7 +30,7 @@ pub(super) static STORED: StoredSecrets = StoredSecrets {
     inventory: Some(inventory),
 };
 
-fn walk(ctx: &mut Context<'_>, name: &Name) -> Result<Vec<String>, Refusal> {
+fn walk(ctx: &mut Context<'_>, name: &MountName) -> Result<Vec<String>, Refusal> {
     Ok(ctx.txn.walk(name, LIST_KEYS_MAX, ScanGuard::PointInTime)?)
 }
 
@@ -154,7 +154,7 @@ fn without_deleted(
 }
 
 /// The paths, relative to a directory, of the secrets whose current version is deleted.
-fn deleted_below(ctx: &mut Context<'_>, name: &Name) -> Result<BTreeSet<String>, Refusal> {
+fn deleted_below(ctx: &mut Context<'_>, name: &MountName) -> Result<BTreeSet<String>, Refusal> {
     let now_ms = ctx.now_ms();
     let mut deleted = BTreeSet::new();
     let mut cursor = Vec::new();

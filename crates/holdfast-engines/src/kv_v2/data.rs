@@ -64,7 +64,7 @@ impl RequestedVersion {
         ctx: &mut Context<'_>,
         call: &Call,
     ) -> Result<Option<Object>, Refusal> {
-        if !self.version().is_readable_in(ctx.txn) {
+        if !self.version().is_readable_in(&ctx.txn) {
             return Ok(None);
         }
         stored(ctx, readable(call)?, self.number).map(Some)
@@ -75,7 +75,7 @@ impl RequestedVersion {
 fn stored(ctx: &mut Context<'_>, path: &str, number: u64) -> Result<Object, Refusal> {
     let name = inherited::find(ctx, path)?;
     let name = name.unwrap_or_else(|| names::value(ctx, path, number));
-    let value = object::read(ctx.txn, &name)?;
+    let value = object::read(&mut ctx.txn, &name)?;
     value.ok_or(Refusal::Internal("version of a secret has no value"))
 }
 
@@ -213,7 +213,7 @@ fn add_version(
     }
     secret.note_creator(Author::of(ctx, action)?);
     let name = names::value(ctx, path, secret.current);
-    object::write(ctx.txn, &name, data)?;
+    object::write(&mut ctx.txn, &name, data)?;
     for number in dropped {
         let name = names::value(ctx, path, number);
         ctx.txn.delete_unread(&name)?;

@@ -3,8 +3,7 @@
 use super::record::{SecretRecord, WrittenBy};
 use super::response;
 use crate::kv_v1;
-use holdfast_barrier::{ChangedRecord, RecordChange, Txn};
-use holdfast_contract::{Events, MountEvent, Object};
+use holdfast_contract::{Events, MountChange, MountEvent, Object, RecordChange};
 
 pub(super) static EVENTS: Events = Events {
     prefix: "kv-v2",
@@ -13,9 +12,9 @@ pub(super) static EVENTS: Events = Events {
 };
 
 /// Writes of data return the metadata of the new version.
-fn response_to(txn: &Txn, changed: &[ChangedRecord]) -> Option<Object> {
+fn response_to(changed: &[MountChange<'_>]) -> Option<Object> {
     let record = changed.iter().find(|record| is_secret(record))?;
-    let secret = txn.changed_value::<SecretRecord>(record)?;
+    let secret = record.value::<SecretRecord>()?;
     let adds_version = matches!(
         secret.written_by,
         WrittenBy::DataWrite | WrittenBy::DataPatch
@@ -24,8 +23,8 @@ fn response_to(txn: &Txn, changed: &[ChangedRecord]) -> Option<Object> {
     Some(response::version(&secret, secret.current, added))
 }
 
-fn describe(txn: &Txn, changed: &[ChangedRecord]) -> Vec<MountEvent> {
-    let described = |record: &ChangedRecord| match below_mount(record).split_first()? {
+fn describe(changed: &[MountChange<'_>]) -> Vec<MountEvent> {
+    let described = |record: &MountChange<'_>| match record.path().split_first()? {
         (first, []) if first == "config" => Some(MountEvent {
             operation: "config-write",
             path: "config".to_owned(),
@@ -34,43 +33,33 @@ fn describe(txn: &Txn, changed: &[ChangedRecord]) -> Vec<MountEvent> {
             metadata: Vec::new(),
         }),
         (first, path) if first == "meta" && !path.is_empty() => {
-            Some(of_secret(txn, changed, record, &path.join("/")))
+            Some(of_secret(changed, record, &path.join("/")))
         }
         // An inherited secret that is deleted has no record of its own.
         (first, path) if first == kv_v1::OBJECTS && !has_record(changed, path) => {
-            let is_deleted = record.change == RecordChange::Deleted;
-            is_deleted.then(|| of_secret(txn, changed, record, &path.join("/")))
+            let is_deleted = record.change() == RecordChange::Deleted;
+            is_deleted.then(|| of_secret(changed, record, &path.join("/")))
         }
         _ => None,
     };
     changed.iter().filter_map(described).collect()
 }
 
-fn is_secret(record: &ChangedRecord) -> bool {
-    let first = below_mount(record).first();
+fn is_secret(record: &MountChange<'_>) -> bool {
+    let first = record.path().first();
     first.is_some_and(|first| first == "meta")
 }
 
-fn has_record(changed: &[ChangedRecord], path: &[String]) -> bool {
+fn has_record(changed: &[MountChange<'_>], path: &[String]) -> bool {
     let mut secrets = changed.iter().filter(|record| is_secret(record));
-    secrets.any(|record| below_mount(record).get(1..) == Some(path))
+    secrets.any(|record| record.path().get(1..) == Some(path))
 }
 
-/// The part of a record's name that follows the mount's id.
-fn below_mount(record: &ChangedRecord) -> &[String] {
-    record.name.segments().get(1..).unwrap_or_default()
-}
-
-fn of_secret(
-    txn: &Txn,
-    changed: &[ChangedRecord],
-    record: &ChangedRecord,
-    path: &str,
-) -> MountEvent {
-    let secret = txn.changed_value::<SecretRecord>(record);
+fn of_secret(changed: &[MountChange<'_>], record: &MountChange<'_>, path: &str) -> MountEvent {
+    let secret = record.value::<SecretRecord>();
     let written_by = secret.as_ref().map(|secret| secret.written_by);
     let (operation, route) = match written_by.unwrap_or_default() {
-        _ if record.change == RecordChange::Deleted => ("metadata-delete", "metadata"),
+        _ if record.change() == RecordChange::Deleted => ("metadata-delete", "metadata"),
         WrittenBy::DataWrite => ("data-write", "data"),
         WrittenBy::DataPatch => ("data-patch", "data"),
         WrittenBy::DataDelete => ("data-delete", "data"),
@@ -98,9 +87,9 @@ fn of_secret(
     }
 }
 
-fn has_new_version(changed: &[ChangedRecord], path: &str) -> bool {
+fn has_new_version(changed: &[MountChange<'_>], path: &str) -> bool {
     changed.iter().any(|record| {
-        let is_value = matches!(below_mount(record), [data, of, _] if data == "data" && of == path);
-        is_value && record.change == RecordChange::Created
+        let is_value = matches!(record.path(), [data, of, _] if data == "data" && of == path);
+        is_value && record.change() == RecordChange::Created
     })
 }

@@ -187,7 +187,7 @@ fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
             return Err(Refusal::field("values", what));
         }
         let name = names::value(ctx, path, *number);
-        put_text(ctx.txn, &name, text)?;
+        put_text(&mut ctx.txn, &name, text)?;
     }
     let added = secret
         .with_value()
@@ -237,7 +237,7 @@ fn put_values(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refus
     }
     for (number, text) in numbers.clone().zip(&values) {
         let name = names::value(ctx, path, number);
-        put_text(ctx.txn, &name, text)?;
+        put_text(&mut ctx.txn, &name, text)?;
     }
     mark(ctx, path, numbers, false)
 }

@@ -8,16 +8,15 @@ use super::names;
 use super::record::SecretRecord;
 use crate::kv_v1;
 use crate::support::listing;
-use holdfast_barrier::Name;
-use holdfast_contract::{Call, Context, Refusal};
+use holdfast_contract::{Call, Context, MountName, Refusal};
 
 /// The name of an inherited secret or directory; `None` if the mount was not upgraded.
-pub(super) fn name(ctx: &Context<'_>, path: &str) -> Option<Name> {
+pub(super) fn name(ctx: &Context<'_>, path: &str) -> Option<MountName> {
     (ctx.mount.upgraded_ms != 0).then(|| kv_v1::name(ctx.root(), path))
 }
 
 /// The name of a secret's value, if the secret has not changed since the upgrade.
-pub fn find(ctx: &mut Context<'_>, path: &str) -> Result<Option<Name>, Refusal> {
+pub fn find(ctx: &mut Context<'_>, path: &str) -> Result<Option<MountName>, Refusal> {
     match name(ctx, path) {
         Some(name) if ctx.txn.contains(&name)? => Ok(Some(name)),
         _ => Ok(None),
@@ -51,7 +50,7 @@ pub(super) fn adopt(
 pub(super) fn keys(
     ctx: &mut Context<'_>,
     path: &str,
-    mut list: impl FnMut(&mut Context<'_>, &Name) -> Result<Vec<String>, Refusal>,
+    mut list: impl FnMut(&mut Context<'_>, &MountName) -> Result<Vec<String>, Refusal>,
 ) -> Result<Vec<String>, Refusal> {
     let own = names::record(ctx, path);
     let mut keys = list(ctx, &own)?;
@@ -67,7 +66,7 @@ pub(super) fn keys(
 pub(super) fn page(
     ctx: &mut Context<'_>,
     call: &Call,
-    list: impl FnMut(&mut Context<'_>, &Name) -> Result<Vec<String>, Refusal>,
+    list: impl FnMut(&mut Context<'_>, &MountName) -> Result<Vec<String>, Refusal>,
 ) -> Result<Vec<String>, Refusal> {
     Ok(listing::page(call, keys(ctx, call.param("path"), list)?))
 }

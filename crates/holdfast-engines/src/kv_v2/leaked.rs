@@ -43,7 +43,7 @@ pub(super) fn replacement(
         return Ok(Replacement::Unknown);
     }
     let current = secret.version(secret.current);
-    if last == secret.current || !current.is_some_and(|current| current.is_readable_in(ctx.txn)) {
+    if last == secret.current || !current.is_some_and(|current| current.is_readable_in(&ctx.txn)) {
         return Ok(Replacement::Pending);
     }
     let now = value(ctx, path, secret.current)?;

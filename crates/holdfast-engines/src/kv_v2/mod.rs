@@ -43,7 +43,7 @@ use fields::{
     EXCLUDE_DELETED, MAX_VERSIONS, METADATA_CAS, METADATA_CAS_REQUIRED, MOUNT_DELETE_VERSION_AFTER,
     OPTIONS, PATH, VERSION, VERSIONS,
 };
-use holdfast_contract::{Class, Job, Kind, Method, Route};
+use holdfast_contract::{Class, Job, JobFn, Kind, Method, Route};
 use std::time::Duration;
 
 /// The KV v2 engine.
@@ -62,7 +62,7 @@ pub static KV_V2: Kind = Kind::new(
 .jobs(&[Job {
     name: ROTATE,
     every: Duration::from_secs(24 * 60 * 60),
-    run: crate::rotation::run_job::<rotation::KvRotation>,
+    run: JobFn::Confined(crate::rotation::run_job::<rotation::KvRotation>),
 }])
 .rotations(crate::rotation::list::<rotation::KvRotation>)
 .events(&events::EVENTS);

@@ -4,20 +4,19 @@ use super::inherited;
 use super::record::SecretRecord;
 use crate::kv_v1;
 use crate::support::place::{segments, writable};
-use holdfast_barrier::{Name, Txn, TxnError};
-use holdfast_contract::{Call, Context, Refusal};
+use holdfast_contract::{Call, Context, MountName, MountTxn, Refusal, TxnError};
 use std::sync::Arc;
 
 /// The name of a secret's record, or of a directory.
-pub fn record(ctx: &Context<'_>, path: &str) -> Name {
+pub fn record(ctx: &Context<'_>, path: &str) -> MountName {
     ctx.root().with("meta").with_all(segments(path))
 }
 
-/// Number of the latest version of a secret; 0 if it cannot be read. `root` is the name of the mount.
-pub fn readable_version(txn: &mut Txn, root: Name, path: &str) -> Result<u64, TxnError> {
-    let name = root.clone().with("meta").with_all(segments(path));
+/// Number of the latest version of a secret; 0 if it cannot be read.
+pub fn readable_version(txn: &mut MountTxn<'_>, path: &str) -> Result<u64, TxnError> {
+    let name = txn.root().with("meta").with_all(segments(path));
     let secret = txn.load::<SecretRecord>(&name)?;
-    if secret.is_none() && txn.contains(&kv_v1::name(root, path))? {
+    if secret.is_none() && txn.contains(&kv_v1::name(txn.root(), path))? {
         return Ok(1);
     }
     let now_ms = txn.now_ms();
@@ -30,7 +29,7 @@ pub fn readable_version(txn: &mut Txn, root: Name, path: &str) -> Result<u64, Tx
 
 /// The name of a version's value. The whole path is one segment, so that versions cannot be confused with nested
 /// secrets.
-pub fn value(ctx: &Context<'_>, path: &str, version: u64) -> Name {
+pub fn value(ctx: &Context<'_>, path: &str, version: u64) -> MountName {
     ctx.root().with("data").with(path).with(version.to_string())
 }
 
@@ -38,7 +37,7 @@ pub fn value(ctx: &Context<'_>, path: &str, version: u64) -> Name {
 pub(super) const LAST_READ: &str = "read";
 
 /// The name of the record with the time of the last read.
-pub fn last_read(ctx: &Context<'_>, path: &str) -> Name {
+pub fn last_read(ctx: &Context<'_>, path: &str) -> MountName {
     ctx.root().with(LAST_READ).with(path)
 }
 

@@ -1,7 +1,7 @@
 //! The metadata record of a secret, and the management of its versions.
 
 use super::authors::{Author, Authors};
-use holdfast_barrier::{Appended, FormatGate, Stored, Txn};
+use holdfast_contract::{Appended, FormatGate, MountTxn, Stored};
 use serde::{Deserialize, Serialize};
 
 /// Number of versions to keep if neither the mount nor the secret has a setting.
@@ -120,7 +120,7 @@ impl VersionRecord {
     }
 
     /// Like [`Self::is_readable`] at the transaction's time, on which a read then depends only if a deletion is due.
-    pub(super) fn is_readable_in(&self, txn: &Txn) -> bool {
+    pub(super) fn is_readable_in(&self, txn: &MountTxn<'_>) -> bool {
         let is_deleted = match self.deletion {
             Deletion::Never => false,
             Deletion::At(ms) => txn.has_passed(ms),

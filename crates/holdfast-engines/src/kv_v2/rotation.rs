@@ -11,11 +11,10 @@ use crate::support::fields::{joined, secret, text};
 use crate::support::place::writable;
 use crate::support::storage::Collection;
 use crate::support::{input, object, password};
-use holdfast_barrier::Stored;
 use holdfast_connectors::http::{self, Request};
 use holdfast_contract::{
     BoxFuture, Call, Context, Field, Lookup, LookupError, Object, Operation, Refusal, Reply,
-    SecretRead, Work,
+    SecretRead, Stored, Work,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -88,7 +87,7 @@ impl Rotating for KvRotation {
         path: &str,
         credential: &Credential,
     ) -> Result<Credential, Refusal> {
-        ctx.lookups.changes = true;
+        ctx.allow_changes();
         ctx.lookup(&Apply {
             url: self.webhook_url.clone(),
             token: self.webhook_token.clone(),

@@ -55,8 +55,7 @@ pub(super) fn destroy(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
 /// The response. If the secret has no current value any more, it says which copies in other systems stay.
 fn ended(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let path = writable(call)?;
-    let root = ctx.root();
-    if names::readable_version(ctx.txn, root, path)? > 0 {
+    if names::readable_version(&mut ctx.txn, path)? > 0 {
         return Ok(Reply::none());
     }
     data::deleted(ctx, call, path)

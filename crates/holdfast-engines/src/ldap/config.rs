@@ -7,10 +7,10 @@ use crate::support::fields::{
 };
 use crate::support::storage::Singleton;
 use crate::support::{input, password};
-use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_connectors::ldap::{Passwords, Server, is_url};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Fields, InertFields, NewLease, Object, Refusal, Reply,
+    Appended, Call, Context, Field, FieldKind, Fields, FormatGate, InertFields, NewLease, Object,
+    Refusal, Reply, Stored,
 };
 use holdfast_keys::{check_ca_pem, check_client_pem};
 use serde::{Deserialize, Serialize};

@@ -179,7 +179,7 @@ pub(super) fn set_passwords(
     config: &Arc<Config>,
     accounts: Vec<(Account, Zeroizing<String>)>,
 ) -> Result<Arc<Vec<Option<Failure>>>, Refusal> {
-    ctx.lookups.changes = true;
+    ctx.allow_changes();
     let config = Arc::clone(config);
     ctx.lookup(&SetPasswords { config, accounts })
 }
@@ -208,7 +208,7 @@ pub(super) fn apply(
     changes: Vec<Change>,
     removes: bool,
 ) -> Result<(), Refusal> {
-    ctx.lookups.changes = true;
+    ctx.allow_changes();
     let change = Apply {
         config: Arc::clone(config),
         changes,

@@ -23,7 +23,7 @@ mod routes;
 mod static_role;
 
 use crate::rotation;
-use holdfast_contract::{Class, Context, Job, Kind, Lease, LeaseHandlers, Object, Refusal};
+use holdfast_contract::{Class, Context, Job, JobFn, Kind, Lease, LeaseHandlers, Object, Refusal};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ pub(crate) static LDAP: Kind = Kind::new(
 .jobs(&[Job {
     name: JOB,
     every: Duration::from_secs(24 * 60 * 60),
-    run: run_job,
+    run: JobFn::Confined(run_job),
 }])
 .rotations(rotation::list::<static_role::StaticRole>)
 .imports(&[import::IMPORTS]);

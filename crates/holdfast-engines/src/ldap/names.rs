@@ -2,8 +2,7 @@
 
 use crate::support::listing;
 use crate::support::named::Named;
-use holdfast_barrier::ScanGuard;
-use holdfast_contract::{Call, Context, Refusal, Reply};
+use holdfast_contract::{Call, Context, Refusal, Reply, ScanGuard};
 
 /// The name of a role to write.
 pub(super) fn writable(call: &Call) -> Result<&str, Refusal> {

@@ -6,10 +6,9 @@ use crate::support::named::Named;
 use crate::support::storage::Collection;
 use crate::support::template::{self, Facts};
 use crate::support::{incomplete, input, object};
-use holdfast_barrier::Stored;
 use holdfast_connectors::ldap::Change;
 use holdfast_contract::{
-    Call, Context, Field, Lease, LeaseState, NewLease, Object, Refusal, Reply,
+    Call, Context, Field, Lease, LeaseState, NewLease, Object, Refusal, Reply, Stored,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;

@@ -7,8 +7,7 @@ use crate::rotation::{Credential, Rotating, Rotation};
 use crate::support::fields::{ROLE, flag, joined, text};
 use crate::support::input;
 use crate::support::storage::Collection;
-use holdfast_barrier::{Appended, FormatGate, Stored};
-use holdfast_contract::{Call, Context, Field, Object, Refusal};
+use holdfast_contract::{Appended, Call, Context, Field, FormatGate, Object, Refusal, Stored};
 use serde::{Deserialize, Serialize};
 
 const OWN_FIELDS: [Field; 5] = [

@@ -17,8 +17,7 @@ use super::x509::{
 use crate::support::storage::Collection;
 use der::Decode;
 use der::asn1::OctetString;
-use holdfast_barrier::Stored;
-use holdfast_contract::{Context, Fields, Object, Refusal};
+use holdfast_contract::{Context, Fields, Object, Refusal, Stored};
 use holdfast_keys::PrivateKey;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;

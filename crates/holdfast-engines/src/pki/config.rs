@@ -7,9 +7,9 @@ use crate::support::fields::{flag, list, number, refused, shown, shown_with, tex
 use crate::support::input::updated;
 use crate::support::storage::Singleton;
 use der::asn1::{Ia5String, ObjectIdentifier};
-use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, InertFields, Method, Refusal, Reply, Route,
+    Appended, Call, Context, Field, FieldKind, FormatGate, InertFields, Method, Refusal, Reply,
+    Route, Stored,
 };
 use holdfast_types::parse_duration;
 use serde::{Deserialize, Serialize};

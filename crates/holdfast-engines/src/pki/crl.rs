@@ -18,8 +18,9 @@ use super::x509::{
 use super::{JOB, request_ms};
 use der::Sequence;
 use der::asn1::Uint;
-use holdfast_barrier::{Name, ScanGuard, Stored};
-use holdfast_contract::{Context, FollowUp, Refusal, Reply, SharedStep};
+use holdfast_contract::{
+    Context, FollowUp, MountName, Refusal, Reply, ScanGuard, SharedStep, Stored,
+};
 use holdfast_types::limits::{RECORD_PLAINTEXT_BYTES_MAX, TXN_BYTES_MAX};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -82,7 +83,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    fn name(self, ctx: &Context<'_>, signer: &str) -> Name {
+    fn name(self, ctx: &Context<'_>, signer: &str) -> MountName {
         let kind = match self {
             Self::Complete => "crl",
             Self::Delta => "delta",
@@ -105,7 +106,7 @@ impl Stored for Head {
     const VERSION: u8 = 1;
 }
 
-pub(super) fn revoked(ctx: &Context<'_>, signer: &str) -> Name {
+pub(super) fn revoked(ctx: &Context<'_>, signer: &str) -> MountName {
     ctx.root().with("revoked").with(signer)
 }
 
@@ -168,7 +169,7 @@ pub(super) fn rebuild_deltas(ctx: &mut Context<'_>) -> Result<Vec<String>, Refus
     Ok(warnings)
 }
 
-fn unpublished(ctx: &Context<'_>, signer: &str) -> Name {
+fn unpublished(ctx: &Context<'_>, signer: &str) -> MountName {
     ctx.root().with("unpublished").with(signer)
 }
 
@@ -196,7 +197,7 @@ pub(super) fn include(
         Some(reply) => reply.warnings.extend(publish(ctx, signer)?),
         None => {
             let warning = publish(ctx, signer)?;
-            ctx.lookups.warnings.extend(warning);
+            ctx.warnings().extend(warning);
         }
     }
     Ok(())
@@ -223,7 +224,7 @@ fn can_share_build(ctx: &mut Context<'_>, signer: &str) -> Result<bool, Refusal>
     Ok(matches!(key, Some(SigningKey::Here(_))))
 }
 
-fn publish_pending(ctx: &mut Context<'_>, pending: &Name) -> Result<Option<String>, Refusal> {
+fn publish_pending(ctx: &mut Context<'_>, pending: &MountName) -> Result<Option<String>, Refusal> {
     match pending.segments() {
         [.., signer, _] => publish(ctx, signer),
         _ => Err(Refusal::Internal("a revocation has no signer")),
@@ -534,5 +535,5 @@ pub(super) fn maintain(ctx: &mut Context<'_>, crl: &CrlConfig) -> Result<bool, R
 
 fn warn_about(ctx: &mut Context<'_>, issuer: &Issuer, warning: &str) {
     let text = format!("issuer {}: {warning}", issuer.id);
-    ctx.lookups.warnings.push(text);
+    ctx.warnings().push(text);
 }

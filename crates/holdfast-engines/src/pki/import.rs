@@ -11,8 +11,7 @@ use super::signing::SigningKey;
 use super::x509::{LAST_S, der, not_after_s, serial_from, serial_of};
 use data_encoding::BASE64;
 use der::Decode;
-use holdfast_barrier::Name;
-use holdfast_contract::{Context, Import, Refusal, described};
+use holdfast_contract::{Context, Import, MountName, Refusal, described};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 use x509_cert::Certificate;
@@ -310,7 +309,7 @@ struct Revocation {
 }
 
 /// The names under which the revocation of a serial number can be stored.
-fn places(ctx: &mut Context<'_>, key: &str) -> Result<Vec<Name>, Refusal> {
+fn places(ctx: &mut Context<'_>, key: &str) -> Result<Vec<MountName>, Refusal> {
     let serial = serial(key)?;
     let mut signers = vec![DELETED_ISSUER.to_owned(), NO_PARENT.to_owned()];
     for issuer in &authority::load(ctx)?.issuers {
@@ -381,7 +380,7 @@ struct Crl {
 }
 
 /// The CRLs themselves cannot be the state, because they are rebuilt without a client.
-fn crl_mark(ctx: &Context<'_>, id: &str) -> Result<Name, Refusal> {
+fn crl_mark(ctx: &Context<'_>, id: &str) -> Result<MountName, Refusal> {
     check_id("key", id)?;
     Ok(ctx.root().with("imported-crl").with(id))
 }

@@ -46,8 +46,7 @@ mod x509;
 pub(crate) use authority::new_id;
 pub(crate) use x509::{LAST_S, envelope};
 
-use holdfast_barrier::Txn;
-use holdfast_contract::{Class, Context, Job, Kind, Refusal};
+use holdfast_contract::{Class, Context, Job, JobFn, Kind, Refusal};
 use std::time::Duration;
 
 /// The PKI engine.
@@ -75,7 +74,7 @@ pub(crate) static PKI: Kind = Kind::new(
 .jobs(&[Job {
     name: JOB,
     every: INTERVAL,
-    run: maintain,
+    run: JobFn::Confined(maintain),
 }]);
 
 const JOB: &str = "maintain";
@@ -87,7 +86,7 @@ const SOON: Duration = Duration::from_secs(1);
 /// The time of a request, in milliseconds since the Unix epoch. All its evaluations get the same, because certificates,
 /// revocation lists and OCSP responses contain it, and a lookup may sign them.
 fn request_ms(ctx: &mut Context<'_>) -> u64 {
-    *ctx.once("time", Txn::stamp_ms)
+    *ctx.once("time", |txn| txn.stamp_ms())
 }
 
 /// Vault's form of a list that it leaves unset: `null` if it is empty.

@@ -10,9 +10,9 @@ use super::{keys, request_ms};
 use crate::support::fields::{secret, text};
 use crate::support::listing::{AFTER, LIMIT, limit, page};
 use der::Decode;
-use holdfast_barrier::{FormatGate, ScanGuard};
 use holdfast_contract::{
-    Call, Context, Field, FollowUp, Lease, LeaseHandlers, Method, Refusal, Reply, Route,
+    Call, Context, Field, FollowUp, FormatGate, Lease, LeaseHandlers, Method, Refusal, Reply,
+    Route, ScanGuard,
 };
 use holdfast_types::limits::LIST_KEYS_MAX;
 use holdfast_types::rfc3339_sortable;
@@ -253,13 +253,13 @@ fn revoke_lease(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {
     let certificate = encoded(Certificate::from_der(&stored.der))?;
     let authority = authority::load(ctx)?;
     if let Some(signer) = signer_of(ctx, &authority, &stored.der, &certificate)? {
-        let mut reply = ctx.lookups.may_share.then(Reply::none);
+        let mut reply = ctx.shared_step().map(|_| Reply::none());
         add(ctx, &signer, &stored.der, &certificate, reply.as_mut())?;
         let mut reply = reply.unwrap_or_else(Reply::none);
         reply.warnings.retain(|text| text != ALREADY_REVOKED);
-        ctx.lookups.warnings.append(&mut reply.warnings);
-        if let Some(FollowUp::Share(step)) = reply.follow_up {
-            ctx.lookups.shared_step = Some(Box::new(step));
+        ctx.warnings().append(&mut reply.warnings);
+        if let (Some(FollowUp::Share(step)), Some(slot)) = (reply.follow_up, ctx.shared_step()) {
+            *slot = Some(Box::new(step));
         }
     }
     Ok(())

@@ -7,10 +7,9 @@ use crate::support::fields::{ROLE, duration, flag, inert, list, number, public, 
 use crate::support::input::{self, updated};
 use crate::support::named::{self, Named};
 use crate::support::storage::Collection;
-use holdfast_barrier::{Appended, FormatGate, Stored, TxnError};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Fields, Method, Object, Operation, Refusal, Reply, Route,
-    Value, check_networks,
+    Appended, Call, Context, Field, FieldKind, Fields, FormatGate, Method, Object, Operation,
+    Refusal, Reply, Route, Stored, TxnError, Value, check_networks,
 };
 use serde::{Deserialize, Serialize};
 

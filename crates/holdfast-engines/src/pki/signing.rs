@@ -3,8 +3,9 @@
 use super::x509::{encoded, public_key};
 use crate::support::managed::{self, MANAGED_KEY_NAME};
 use der::Decode;
-use holdfast_barrier::{Name, Stored};
-use holdfast_contract::{BoxFuture, Context, Fields, Lookup, LookupError, Refusal, Work};
+use holdfast_contract::{
+    BoxFuture, Context, Fields, Lookup, LookupError, MountName, Refusal, Stored, Work,
+};
 use holdfast_keys::{KeyType, PrivateKey, PublicKey, Scheme};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -47,11 +48,11 @@ impl From<PrivateKey> for SigningKey {
     }
 }
 
-fn key_record(ctx: &Context<'_>, id: &str) -> Name {
+fn key_record(ctx: &Context<'_>, id: &str) -> MountName {
     ctx.root().with("key").with(id)
 }
 
-fn managed_record(ctx: &Context<'_>, id: &str) -> Name {
+fn managed_record(ctx: &Context<'_>, id: &str) -> MountName {
     ctx.root().with("managed").with(id)
 }
 

@@ -10,9 +10,9 @@ use super::{acme, authority};
 use crate::support::fields::{duration, flag, inert, joined, shown_with, to_object};
 use crate::support::input::updated;
 use crate::support::storage::Singleton;
-use holdfast_barrier::{Appended, FormatGate, ScanGuard, Stored};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Fields, InertFields, Method, Refusal, Reply, Route,
+    Appended, Call, Context, Field, FieldKind, Fields, FormatGate, InertFields, Method, Refusal,
+    Reply, Route, ScanGuard, Stored,
 };
 use holdfast_types::{format_go_duration, parse_duration, rfc3339_sortable};
 use serde::{Deserialize, Serialize};

@@ -2,9 +2,10 @@
 
 use crate::support::storage::Singleton;
 use crate::support::{incomplete, input, password};
-use holdfast_barrier::Stored;
 use holdfast_connectors::rabbitmq::Server;
-use holdfast_contract::{BoxFuture, Call, Context, Lookup, LookupError, Refusal, Reply, Work};
+use holdfast_contract::{
+    BoxFuture, Call, Context, Lookup, LookupError, Refusal, Reply, Stored, Work,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;

@@ -5,11 +5,10 @@ use crate::support::fields::with_nulls;
 use crate::support::named::Named;
 use crate::support::storage::Collection;
 use crate::support::{input, object};
-use holdfast_barrier::Stored;
 use holdfast_connectors::rabbitmq::{Account, Permission, Server};
 use holdfast_contract::{
     BoxFuture, Call, Context, Fields, Lease, LeaseHandlers, Lookup, LookupError, NewLease, Object,
-    Refusal, Reply, Work,
+    Refusal, Reply, Stored, Work,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -1,15 +1,14 @@
 //! Who has read a credential since its last change. Times are recorded some minutes after the reads.
 
 use super::{Rotating, Rotation};
-use holdfast_barrier::{Name, ScanGuard};
-use holdfast_contract::{Context, LastRead, Refusal, SecretRead};
+use holdfast_contract::{Context, LastRead, MountName, Refusal, ScanGuard, SecretRead};
 
 /// Stands for tokens without an identity.
 const NOBODY: &str = "tokens without identity";
 /// Maximum number of consumers that one rotation or deletion forgets.
 const FORGOTTEN_AT_ONCE: usize = 100;
 
-fn reads<R: Rotating>(ctx: &Context<'_>, name: &str) -> Name {
+fn reads<R: Rotating>(ctx: &Context<'_>, name: &str) -> MountName {
     let kind = format!("{}-read", R::RECORDS.folder);
     ctx.root().with(kind).with(name)
 }

@@ -29,8 +29,7 @@ pub(crate) use status::list;
 pub(crate) use steps::{advance, run_due, store};
 
 use crate::support::storage::Collection;
-use holdfast_barrier::Stored;
-use holdfast_contract::{Context, Fields, Object, Pause, Refusal};
+use holdfast_contract::{Context, Fields, Object, Pause, Refusal, Stored};
 use safeguards::{GRACE, Safeguards};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;

@@ -1,8 +1,7 @@
 //! The state of all rotated credentials of a mount, for `sys/rotations`.
 
 use super::{Rotating, Rotation, Stage, consumers};
-use holdfast_barrier::ScanGuard;
-use holdfast_contract::{Context, Refusal, RotationStatus};
+use holdfast_contract::{Context, Refusal, RotationStatus, ScanGuard};
 
 /// The state of each credential of one kind of record, by name.
 pub(crate) fn list<R: Rotating>(ctx: &mut Context<'_>) -> Result<Vec<RotationStatus>, Refusal> {

@@ -2,8 +2,7 @@
 
 use super::safeguards::Event;
 use super::{Credential, Rotating, Rotation, Stage, consumers};
-use holdfast_barrier::{ScanGuard, Tally};
-use holdfast_contract::{Context, Refusal, Reply};
+use holdfast_contract::{Context, Refusal, Reply, ScanGuard, Tally};
 
 /// Maximum number of records for which one run of the job does a step.
 const STEPS_AT_ONCE: usize = 8;

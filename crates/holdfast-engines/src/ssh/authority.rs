@@ -5,8 +5,9 @@ use crate::support::fields::{SNAPSHOT, flag, number, refused, secret, text};
 use crate::support::input::{self, pem_error};
 use crate::support::new_key::{generate, key_type};
 use crate::support::storage::Singleton;
-use holdfast_barrier::Stored;
-use holdfast_contract::{Call, Context, FieldKind, Fields, Guard, Method, Refusal, Reply, Route};
+use holdfast_contract::{
+    Call, Context, FieldKind, Fields, Guard, Method, Refusal, Reply, Route, Stored,
+};
 use holdfast_keys::{KeyType, PemKind, PrivateKey, pem_block};
 use serde::{Deserialize, Serialize};
 use serde_json::json;

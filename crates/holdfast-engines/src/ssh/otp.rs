@@ -10,10 +10,9 @@ use crate::support::named::Named;
 use crate::support::object;
 use crate::support::storage::Singleton;
 use data_encoding::HEXLOWER;
-use holdfast_barrier::{Appended, FormatGate, Name, RestoreId, ScanGuard, Stored};
 use holdfast_contract::{
-    Call, Context, Field, Guard, Lease, LeaseHandlers, Method, NewLease, Refusal, Reply, Route,
-    admits,
+    Appended, Call, Context, Field, FormatGate, Guard, Lease, LeaseHandlers, Method, MountName,
+    NewLease, Refusal, Reply, RestoreId, Route, ScanGuard, Stored, admits,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -124,7 +123,7 @@ impl Stored for ZeroAddress {
 
 pub(super) const ZERO_ADDRESS: Singleton<ZeroAddress> = Singleton::new("zero-address");
 
-pub(super) fn unused(ctx: &Context<'_>, hash: &str) -> Name {
+pub(super) fn unused(ctx: &Context<'_>, hash: &str) -> MountName {
     ctx.root().with("otp").with(hash)
 }
 

@@ -8,9 +8,9 @@ use crate::support::input::{self, updated};
 use crate::support::listing::{self, AFTER, LIMIT};
 use crate::support::named::{self, Named};
 use crate::support::storage::Collection;
-use holdfast_barrier::{Appended, FormatGate, Stored};
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Fields, Method, Object, Refusal, Reply, Route, check_networks,
+    Appended, Call, Context, Field, FieldKind, Fields, FormatGate, Method, Object, Refusal, Reply,
+    Route, Stored, check_networks,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};

@@ -1,9 +1,8 @@
 //! What the engines for clouds share.
 
-use holdfast_barrier::FormatGate;
 use holdfast_connectors::http::Error;
 use holdfast_contract::{
-    BoxFuture, Context, Lease, LeaseState, Lookup, LookupError, Refusal, Work,
+    BoxFuture, Context, FormatGate, Lease, LeaseState, Lookup, LookupError, Refusal, Work,
 };
 use holdfast_types::NamespaceId;
 use std::future::Future;
@@ -44,7 +43,9 @@ pub(crate) fn ask<By: PartialEq + Send + Sync + 'static, T: Task<By>>(
     by: &Arc<By>,
     task: T,
 ) -> Result<Arc<T::Answer>, Refusal> {
-    ctx.lookups.changes |= T::WORK == Work::Change;
+    if T::WORK == Work::Change {
+        ctx.allow_changes();
+    }
     ctx.lookup(&Question(Arc::clone(by), task))
 }
 

@@ -1,9 +1,9 @@
 //! What the imports of engines share. A description has the fields of a route, so the route's code validates it.
 
 use crate::support::storage::Singleton;
-use holdfast_barrier::Stored;
 use holdfast_contract::{
-    Call, Context, Kind, Object, Operation, Refusal, Run, decode, described, route_call,
+    Call, Context, Handler, Kind, Object, Operation, Refusal, RouteFn, Run, Stored, decode,
+    described, route_call,
 };
 use holdfast_types::CanonPath;
 use serde::Serialize;
@@ -20,7 +20,12 @@ pub(crate) fn call(
     routed(kind, prefix, name, settings).map(|(_, call)| call)
 }
 
-fn routed(kind: &Kind, prefix: &str, name: &str, settings: Object) -> Result<(Run, Call), Refusal> {
+fn routed(
+    kind: &Kind,
+    prefix: &str,
+    name: &str,
+    settings: Object,
+) -> Result<(Handler, Call), Refusal> {
     let wrong = || Refusal::field("name", "is not a valid name for this engine");
     let path = CanonPath::parse(&format!("{prefix}{name}")).map_err(|_| wrong())?;
     let matched = route_call(kind.routes, Operation::Write, &path).map_err(|_| wrong())?;
@@ -38,7 +43,10 @@ fn routed(kind: &Kind, prefix: &str, name: &str, settings: Object) -> Result<(Ru
     if !unknown.is_empty() {
         return Err(Refusal::field("settings", "has an unknown field"));
     }
-    Ok((matched.method.run, call))
+    let Run::InTransaction(RouteFn::Confined(handler)) = matched.method.run else {
+        return Err(Refusal::Internal("the route has no handler"));
+    };
+    Ok((handler, call))
 }
 
 /// Runs the write handler of a path, which must call no other system.
@@ -48,9 +56,7 @@ pub(crate) fn write(
     path: &str,
     data: &Json,
 ) -> Result<(), Refusal> {
-    let (Run::InTransaction(handler), call) = routed(kind, path, "", described(data)?)? else {
-        return Err(Refusal::Internal("the route has no handler"));
-    };
+    let (handler, call) = routed(kind, path, "", described(data)?)?;
     handler(ctx, &call).map(drop)
 }
 

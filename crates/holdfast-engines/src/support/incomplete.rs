@@ -2,8 +2,7 @@
 //! Terraform and scripts write them in any order. They are checked again when they are used.
 
 use crate::support::template::{self, Facts};
-use holdfast_barrier::FormatGate;
-use holdfast_contract::{Context, Refusal};
+use holdfast_contract::{Context, FormatGate, Refusal};
 
 /// Minimum number of random characters in the name of a dynamic LDAP, RabbitMQ or AWS account.
 const RANDOM_MIN: usize = 8;

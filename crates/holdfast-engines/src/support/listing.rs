@@ -1,8 +1,7 @@
 //! LIST and SCAN: sorted keys with paging. Directories have a trailing slash.
 
 use crate::support::fields::{number, text};
-use holdfast_barrier::{Depth, Name, ScanGuard};
-use holdfast_contract::{Call, Context, Field, Refusal, Reply};
+use holdfast_contract::{Call, Context, Depth, Field, MountName, Refusal, Reply, ScanGuard};
 
 /// The field `after`.
 pub const AFTER: Field = text("after", "For lists: return only keys after this one.").in_query();
@@ -17,7 +16,7 @@ pub const LIMIT: Field = number(
 pub(crate) fn children(
     ctx: &mut Context<'_>,
     call: &Call,
-    name: &Name,
+    name: &MountName,
 ) -> Result<Vec<String>, Refusal> {
     match limit(call) {
         Some(limit) => Ok(ctx.txn.page(
@@ -33,7 +32,10 @@ pub(crate) fn children(
 }
 
 /// All keys directly below a name, sorted.
-pub(crate) fn all_children(ctx: &mut Context<'_>, name: &Name) -> Result<Vec<String>, Refusal> {
+pub(crate) fn all_children(
+    ctx: &mut Context<'_>,
+    name: &MountName,
+) -> Result<Vec<String>, Refusal> {
     Ok(ctx
         .txn
         .names(name, Depth::Children, ScanGuard::PointInTime)?)
@@ -44,7 +46,7 @@ pub(crate) fn all_children(ctx: &mut Context<'_>, name: &Name) -> Result<Vec<Str
 pub(crate) fn descendants(
     ctx: &mut Context<'_>,
     call: &Call,
-    name: &Name,
+    name: &MountName,
     route: &str,
 ) -> Result<Vec<String>, Refusal> {
     if let Some(limit) = limit(call) {
@@ -83,7 +85,7 @@ fn policy_prefix(ctx: &Context<'_>, call: &Call, route: &str) -> String {
 }
 
 /// The response to LIST.
-pub fn list(ctx: &mut Context<'_>, call: &Call, name: &Name) -> Result<Reply, Refusal> {
+pub(crate) fn list(ctx: &mut Context<'_>, call: &Call, name: &MountName) -> Result<Reply, Refusal> {
     Reply::keys(children(ctx, call, name)?)
 }
 
@@ -91,14 +93,14 @@ pub fn list(ctx: &mut Context<'_>, call: &Call, name: &Name) -> Result<Reply, Re
 pub(crate) fn scan(
     ctx: &mut Context<'_>,
     call: &Call,
-    name: &Name,
+    name: &MountName,
     route: &str,
 ) -> Result<Reply, Refusal> {
     Reply::keys(descendants(ctx, call, name, route)?)
 }
 
 /// The keys after `after`, at most `limit`.
-pub(crate) fn page(call: &Call, mut keys: Vec<String>) -> Vec<String> {
+pub fn page(call: &Call, mut keys: Vec<String>) -> Vec<String> {
     if let Some(after) = call.fields.text("after").filter(|after| !after.is_empty()) {
         keys.drain(..keys.partition_point(|key| key.as_str() <= after));
     }

@@ -2,8 +2,7 @@
 
 use crate::support::listing::{AFTER, LIMIT};
 use crate::support::storage::Collection;
-use holdfast_barrier::Stored;
-use holdfast_contract::{Call, Context, Field, Method, Refusal, Reply, Route};
+use holdfast_contract::{Call, Context, Field, Method, Refusal, Reply, Route, Stored};
 
 /// A record that clients read, write, delete and list. Its name is the path parameter `name`.
 pub(crate) trait Named: Stored {

@@ -1,7 +1,6 @@
 //! JSON objects. They are stored as text, so that numbers keep their exact digits.
 
-use holdfast_barrier::{Name, Txn};
-use holdfast_contract::{Call, Object, Refusal, Reply};
+use holdfast_contract::{Call, MountName, MountTxn, Object, Refusal, Reply};
 use serde_json::Value as Json;
 use zeroize::Zeroizing;
 
@@ -11,7 +10,7 @@ pub fn of<const N: usize>(members: [(&str, Json); N]) -> Object {
 }
 
 /// Reads an object, if it exists.
-pub(crate) fn read(txn: &mut Txn, name: &Name) -> Result<Option<Object>, Refusal> {
+pub(crate) fn read(txn: &mut MountTxn<'_>, name: &MountName) -> Result<Option<Object>, Refusal> {
     let Some(text) = txn.get(name)? else {
         return Ok(None);
     };
@@ -23,13 +22,21 @@ pub(crate) fn read(txn: &mut Txn, name: &Name) -> Result<Option<Object>, Refusal
 }
 
 /// Creates or replaces an object.
-pub(crate) fn write(txn: &mut Txn, name: &Name, object: &Object) -> Result<(), Refusal> {
+pub(crate) fn write(
+    txn: &mut MountTxn<'_>,
+    name: &MountName,
+    object: &Object,
+) -> Result<(), Refusal> {
     let text = serde_json::to_vec(object).expect("a JSON object can always be serialized");
     Ok(txn.put(name, Zeroizing::new(text))?)
 }
 
 /// Handles a write whose payload replaces the whole object.
-pub(crate) fn replace(txn: &mut Txn, name: &Name, call: &Call) -> Result<Reply, Refusal> {
+pub(crate) fn replace(
+    txn: &mut MountTxn<'_>,
+    name: &MountName,
+    call: &Call,
+) -> Result<Reply, Refusal> {
     if call.fields.payload().is_empty() {
         return Err(Refusal::Invalid("missing data fields".to_owned()));
     }

@@ -1,8 +1,7 @@
 //! Typed access to the records of a mount. The names given to `new` are stored: never change one.
 
 use crate::support::listing;
-use holdfast_barrier::{Name, ScanGuard, Stored};
-use holdfast_contract::{Call, Context, Refusal, Reply};
+use holdfast_contract::{Call, Context, MountName, Refusal, Reply, ScanGuard, Stored};
 use std::marker::PhantomData;
 use std::sync::Arc;
 
@@ -21,7 +20,7 @@ impl<T: Stored> Collection<T> {
     }
 
     /// The parent name of all records.
-    pub(crate) fn parent(&self, ctx: &Context<'_>) -> Name {
+    pub(crate) fn parent(&self, ctx: &Context<'_>) -> MountName {
         ctx.root().with(self.folder)
     }
 
@@ -100,7 +99,7 @@ impl<T: Stored> Collection<T> {
         matches: impl Fn(&T) -> bool,
     ) -> Result<bool, Refusal> {
         for account in accounts {
-            ctx.txn.claim(ctx.root().with("account claim"), account)?;
+            ctx.txn.claim(&ctx.root().with("account claim"), account)?;
         }
         for name in self.names(ctx, ScanGuard::Claim)? {
             if self.load(ctx, &name)?.is_some_and(|found| matches(&found)) {

@@ -7,8 +7,7 @@ use super::key::{
 use super::manage::{self, SHOWN_MAX};
 use super::{decimal, rotation};
 use data_encoding::BASE64;
-use holdfast_barrier::FormatGate;
-use holdfast_contract::{Call, Context, Object, Refusal, Reply};
+use holdfast_contract::{Call, Context, FormatGate, Object, Refusal, Reply};
 use holdfast_keys::der::{read_integers, write_integers};
 use holdfast_keys::{KeyType, PrivateKey, PublicKey};
 use holdfast_types::rfc3339_sortable;

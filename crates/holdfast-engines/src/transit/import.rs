@@ -11,8 +11,7 @@ use crate::support::input::pem_error;
 use crate::support::new_key;
 use aws_lc_rs::key_wrap::{AES_256, AesKek, KeyWrapPadded};
 use data_encoding::BASE64;
-use holdfast_barrier::Name;
-use holdfast_contract::{Call, Context, Object, Refusal, Reply};
+use holdfast_contract::{Call, Context, MountName, Object, Refusal, Reply};
 use holdfast_keys::{Hash, KeyType, PemKind, PrivateKey, PublicKey, pem_block};
 use serde_json::json;
 use std::sync::Arc;
@@ -21,7 +20,7 @@ use zeroize::Zeroizing;
 /// The length of an RSA-4096 ciphertext in bytes.
 const WRAPPED_AES_BYTES: usize = 512;
 
-pub(super) fn wrapping_name(ctx: &Context<'_>) -> Name {
+pub(super) fn wrapping_name(ctx: &Context<'_>) -> MountName {
     ctx.root().with("wrapping")
 }
 

@@ -4,8 +4,7 @@
 use super::cipher::Cipher;
 use crate::support::storage::Collection;
 use hkdf::Hkdf;
-use holdfast_barrier::{Appended, FormatGate, Name, Stored};
-use holdfast_contract::{Context, Refusal};
+use holdfast_contract::{Appended, Context, FormatGate, MountName, Refusal, Stored};
 use holdfast_keys::{Hash, KeyType, MlDsaKey, MlDsaType, PrivateKey, PublicKey};
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;
@@ -385,7 +384,7 @@ pub(super) fn failed(_: holdfast_keys::KeyError) -> Refusal {
 pub(super) const KEYS: Collection<Key> = Collection::new("key");
 
 /// The directory of a key's versions.
-pub(super) fn versions(ctx: &Context<'_>, name: &str) -> Name {
+pub(super) fn versions(ctx: &Context<'_>, name: &str) -> MountName {
     ctx.root().with("version").with(name)
 }
 

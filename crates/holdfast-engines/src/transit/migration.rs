@@ -6,8 +6,7 @@
 use super::key::{self, Algorithm, KEYS, Version, check_name};
 use super::{backup, certificates, import, manage, rotation};
 use data_encoding::BASE64;
-use holdfast_barrier::Name;
-use holdfast_contract::{Context, Import, Refusal, described};
+use holdfast_contract::{Context, Import, MountName, Refusal, described};
 use holdfast_keys::{KeyType, PublicKey};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
@@ -143,12 +142,12 @@ fn remove_key(ctx: &mut Context<'_>, name: &str) -> Result<(), Refusal> {
     KEYS.delete(ctx, name)
 }
 
-fn place(ctx: &Context<'_>, name: &str, number: u32) -> Name {
+fn place(ctx: &Context<'_>, name: &str, number: u32) -> MountName {
     key::versions(ctx, name).with(number.to_string())
 }
 
 /// Splits `NAME/NUMBER`, and returns the name of the record too.
-fn version_name<'a>(ctx: &Context<'_>, key: &'a str) -> Result<(&'a str, u32, Name), Refusal> {
+fn version_name<'a>(ctx: &Context<'_>, key: &'a str) -> Result<(&'a str, u32, MountName), Refusal> {
     let wrong = || Refusal::field("key", "must be NAME/VERSION");
     let (name, number) = key.rsplit_once('/').ok_or_else(wrong)?;
     check_name(name)?;
@@ -157,7 +156,7 @@ fn version_name<'a>(ctx: &Context<'_>, key: &'a str) -> Result<(&'a str, u32, Na
     Ok((name, number, place(ctx, name, number)))
 }
 
-fn version_state(ctx: &mut Context<'_>, place: &Name) -> Result<Option<Json>, Refusal> {
+fn version_state(ctx: &mut Context<'_>, place: &MountName) -> Result<Option<Json>, Refusal> {
     Ok(ctx.txn.load::<Version>(place)?.map(|version| {
         json!([
             version.created_ms,

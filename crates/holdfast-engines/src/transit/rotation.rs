@@ -6,8 +6,9 @@
 use super::key::{self, Algorithm, Event, KEYS, Key, Material, Secret, Version, failed};
 use super::managed;
 use crate::support::new_key;
-use holdfast_barrier::{Name, ScanGuard, Stored};
-use holdfast_contract::{Call, Context, Job, Refusal, Reply, RotationStatus};
+use holdfast_contract::{
+    Call, Context, Job, JobFn, MountName, Refusal, Reply, RotationStatus, ScanGuard, Stored,
+};
 use holdfast_keys::{MlDsaKey, PrivateKey, PublicKey};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -22,7 +23,7 @@ const ROTATED_AT_ONCE_MAX: usize = 50;
 pub(super) static JOBS: &[Job] = &[Job {
     name: "rotate",
     every: EVERY,
-    run: rotate_due,
+    run: JobFn::Confined(rotate_due),
 }];
 
 /// An entry in the directory `rotation`.
@@ -33,7 +34,7 @@ impl Stored for Due {
     const VERSION: u8 = 1;
 }
 
-fn due_name(ctx: &Context<'_>, at_ms: u64, name: &str) -> Name {
+fn due_name(ctx: &Context<'_>, at_ms: u64, name: &str) -> MountName {
     ctx.root()
         .with("rotation")
         .with(format!("{at_ms:016x}-{name}"))

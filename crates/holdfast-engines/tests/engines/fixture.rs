@@ -6,8 +6,8 @@ use holdfast_barrier::{
     Barrier, Environment, Freshness, InitOptions, ScanGuard, SystemEnvironment, Txn, TxnError,
 };
 use holdfast_contract::{
-    Call, Caller, Client, Context, Effect, KeyModules, Kind, Kinds, LeaseReply, Lookups, Method,
-    MountEntry, NoModules, Operation, Refusal, Reply, Route, Run, decode, route_call,
+    Call, Caller, Client, Effect, KeyModules, Kind, Kinds, LeaseReply, Lookups, Method, MountEntry,
+    NoModules, Operation, Refusal, Reply, Route, Run, SysContext, decode, route_call,
 };
 use holdfast_machine::testing::MemoryReplica;
 use holdfast_machine::{Command, Replica};
@@ -214,7 +214,7 @@ impl Mounted {
         let Run::InTransaction(handler) = routed.method.run else {
             panic!("engines have no node actions")
         };
-        let mut reply = handler(&mut ctx, &routed.call)?;
+        let mut reply = handler.handle(&mut ctx, &routed.call)?;
         reply.warnings.extend(routed.warnings);
         meanwhile();
         if routed.method.effect == Effect::Read {
@@ -238,7 +238,9 @@ impl Mounted {
         let caller = caller("token-a");
         let mut lookups = Lookups::default();
         let mut ctx = self.context(&mut txn, &caller, &mut lookups, &|_| false);
-        exists(&mut ctx, &routed.call).unwrap_or_else(|why| panic!("existence: {why}"))
+        exists
+            .exists(&mut ctx, &routed.call)
+            .unwrap_or_else(|why| panic!("existence: {why}"))
     }
 
     /// The number of records below a segment of the mount.
@@ -258,8 +260,8 @@ impl Mounted {
         caller: &'a Caller,
         lookups: &'a mut Lookups,
         denies: &'a dyn Fn(&str) -> bool,
-    ) -> Context<'a> {
-        Context {
+    ) -> SysContext<'a> {
+        SysContext {
             txn,
             mount: &self.mount,
             namespace: NamespaceId::ROOT,
@@ -321,7 +323,7 @@ fn route(
 
 fn caller(token_key: &str) -> Caller {
     Caller {
-        token: String::new().into(),
+        token: holdfast_contract::CallerToken::new(""),
         token_key: token_key.to_owned(),
         accessor: String::new(),
         policies: Vec::new(),

@@ -1,8 +1,7 @@
 //! Reads, writes and erases a secret with all its versions, in either version of KV.
 
 use super::Place;
-use holdfast_barrier::Name;
-use holdfast_contract::{LastRead, Object, Refusal, SysContext};
+use holdfast_contract::{Context, LastRead, MountName, Object, Refusal, SysContext};
 use holdfast_engines::kv_v1;
 use holdfast_engines::kv_v2::authors::{Action, Author};
 use holdfast_engines::kv_v2::record::{
@@ -41,7 +40,7 @@ pub(super) fn record(
     place: &Place,
 ) -> Result<Option<SecretRecord>, Refusal> {
     if place.is_versioned() {
-        let found = names::load(&mut ctx.on_mount(&place.mount), &place.path)?;
+        let found = names::load(&mut ctx.confined_to(&place.mount), &place.path)?;
         return Ok(found.map(Arc::unwrap_or_clone));
     }
     if !place.exists(ctx)? {
@@ -49,7 +48,7 @@ pub(super) fn record(
     }
     let mut record = SecretRecord::new(ctx.stamp_ms());
     record.add(record.created_ms, Deletion::Never, MAX_VERSIONS_DEFAULT);
-    record.note_creator(Author::of(ctx, Action::Create)?);
+    record.note_creator(Author::of(&ctx.confined(), Action::Create)?);
     Ok(Some(record))
 }
 
@@ -81,7 +80,7 @@ pub(super) fn check_value_remains(record: &SecretRecord, now_ms: u64) -> Result<
 }
 
 /// The name of an existing value. The context is that of the secret's mount.
-fn value_name(ctx: &mut SysContext<'_>, place: &Place, number: u64) -> Result<Name, Refusal> {
+fn value_name(ctx: &mut Context<'_>, place: &Place, number: u64) -> Result<MountName, Refusal> {
     if !place.is_versioned() {
         return Ok(kv_v1::name(ctx.root(), &place.path));
     }
@@ -98,7 +97,7 @@ impl History {
         path_bytes: usize,
     ) -> Result<Self, Refusal> {
         check_count(&record)?;
-        let ctx = &mut ctx.on_mount(&place.mount);
+        let ctx = &mut ctx.confined_to(&place.mount);
         let (mut values, mut bytes) = (Vec::new(), 0);
         for number in record.with_value() {
             let name = value_name(ctx, place, number)?;
@@ -166,7 +165,7 @@ impl History {
     /// Writes the secret to a path that has none.
     pub(super) fn store(self, ctx: &mut SysContext<'_>, to: &Place) -> Result<(), Refusal> {
         let Self { mut record, values } = self;
-        let ctx = &mut ctx.on_mount(&to.mount);
+        let ctx = &mut ctx.confined_to(&to.mount);
         for (number, value) in record.with_value().zip(values) {
             let name = if to.is_versioned() {
                 names::value(ctx, &to.path, number)
@@ -193,8 +192,8 @@ pub(super) fn carry_last_read(
     from: &Place,
     to: &Place,
 ) -> Result<(), Refusal> {
-    let old = names::last_read(&ctx.on_mount(&from.mount), &from.path);
-    let new = names::last_read(&ctx.on_mount(&to.mount), &to.path);
+    let old = names::last_read(&ctx.confined_to(&from.mount), &from.path);
+    let new = names::last_read(&ctx.confined_to(&to.mount), &to.path);
     match ctx.txn.load::<LastRead>(&old)? {
         Some(read) if to.is_versioned() => Ok(ctx.txn.store(&new, &*read)?),
         _ => Ok(()),
@@ -204,7 +203,7 @@ pub(super) fn carry_last_read(
 /// Deletes a secret with all its versions.
 pub(super) fn erase(ctx: &mut SysContext<'_>, place: &Place) -> Result<(), Refusal> {
     let record = record(ctx, place)?.ok_or(Refusal::NotFound)?;
-    let (ctx, path) = (&mut ctx.on_mount(&place.mount), &place.path);
+    let (ctx, path) = (&mut ctx.confined_to(&place.mount), &place.path);
     for number in record.with_value() {
         let name = value_name(ctx, place, number)?;
         ctx.txn.delete(&name)?;

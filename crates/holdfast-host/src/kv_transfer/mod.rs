@@ -14,7 +14,9 @@ pub use restore::KvRestore;
 
 use crate::sync;
 use history::History;
-use holdfast_contract::{Kind, MountEntry, Refusal, Reply, SecretRead, SysContext, mounts};
+use holdfast_contract::{
+    Context, Kind, MountEntry, Refusal, Reply, SecretRead, SysContext, mounts,
+};
 use holdfast_engines::kv_v1::{self, KV_V1};
 use holdfast_engines::kv_v2::config::MountConfig;
 use holdfast_engines::kv_v2::record::{Deletion, SecretRecord};
@@ -105,7 +107,7 @@ impl Place {
     }
 
     fn exists(&self, ctx: &mut SysContext<'_>) -> Result<bool, Refusal> {
-        let ctx = &mut ctx.on_mount(&self.mount);
+        let ctx = &mut ctx.confined_to(&self.mount);
         if self.is_versioned() {
             return Ok(names::load(ctx, &self.path)?.is_some());
         }
@@ -119,7 +121,7 @@ impl Place {
         let path = CanonPath::parse(&self.route("data")).ok()?;
         Some(SecretRead {
             place: Some((Arc::clone(&self.mount), path)),
-            ..data::read_of(&ctx.on_mount(&self.mount), &self.path)
+            ..data::read_of(&ctx.confined_to(&self.mount), &self.path)
         })
     }
 }
@@ -152,7 +154,7 @@ impl KvTransfer<'_> {
             return Err(Refusal::field("to", EXISTS));
         }
         if to.is_versioned() && to.mount.id != from.mount.id && !is_done {
-            let ctx = &mut ctx.on_mount(&to.mount);
+            let ctx = &mut ctx.confined_to(&to.mount);
             warnings.extend(apply_settings(ctx, &mut history.record)?);
         }
         let status = match (is_done, self.moves) {
@@ -221,7 +223,7 @@ impl KvTransfer<'_> {
         if self.moves && sync::is_synced(ctx, &from.path)? {
             return Err(Refusal::field("from", SYNCED));
         }
-        if from.is_versioned() && rotation::is_rotated(ctx, &from.path)? {
+        if from.is_versioned() && rotation::is_rotated(&mut ctx.confined(), &from.path)? {
             if self.moves {
                 return Err(Refusal::field("from", ROTATED));
             }
@@ -257,7 +259,7 @@ fn is_copy(
 
 /// Applies the settings of the mount in which a secret arrives. Returns warnings.
 fn apply_settings(
-    ctx: &mut SysContext<'_>,
+    ctx: &mut Context<'_>,
     record: &mut SecretRecord,
 ) -> Result<Vec<String>, Refusal> {
     let config = MountConfig::load(ctx)?;

@@ -191,7 +191,7 @@ impl LiveSecret {
         }
         self.check_write(value)?;
         if !self.dry_run {
-            let name = kv_v1::name(ctx.root(), &self.place.path);
+            let name = kv_v1::name(ctx.confined().root(), &self.place.path);
             ctx.txn.put(&name, Zeroizing::new(value.to_vec()))?;
         }
         let lost = "KV version 1 keeps no versions, so the live value is overwritten";
@@ -213,7 +213,12 @@ impl LiveSecret {
             });
         };
         let live = History::load(ctx, place, record.clone(), 0)?;
-        let mut merged = Merged::of(old, &live, Author::of(ctx, Action::Update)?, ctx.now_ms())?;
+        let mut merged = Merged::of(
+            old,
+            &live,
+            Author::of(&ctx.confined(), Action::Update)?,
+            ctx.now_ms(),
+        )?;
         if merged.values.is_empty() && merged.record.count() != record.count() {
             self.check_write(b"{}")?;
         }
@@ -223,7 +228,7 @@ impl LiveSecret {
         if !merged.revived.is_empty() {
             let body = object::of([("versions", merged.revived.clone().into())]);
             rights.check((place, "undelete"), Capability::Update, body, UNDELETE)?;
-            let author = Author::of(ctx, Action::Undelete)?;
+            let author = Author::of(&ctx.confined(), Action::Undelete)?;
             for number in &merged.revived {
                 merged.record.note_deleter(*number, author.clone());
             }
@@ -261,6 +266,7 @@ impl LiveSecret {
                 "a secret can keep at most {VERSIONS_MAX} versions; lower max_versions"
             )));
         }
+        let ctx = &mut ctx.confined();
         let deletion = MountConfig::load(ctx)?.deletion(record, ctx.stamp_ms());
         let removed = record.add(ctx.stamp_ms(), deletion, u32::MAX);
         debug_assert!(removed.is_empty(), "a restore removes no version");
@@ -302,6 +308,7 @@ impl LiveSecret {
         } else {
             return Ok(outcome(false, warnings));
         };
+        let ctx = &mut ctx.confined();
         let keep = MountConfig::load(ctx)?.keep(&record);
         if usize::try_from(keep).is_ok_and(|keep| keep < record.count()) {
             warnings.push(

@@ -254,7 +254,7 @@ pub(super) fn update(
             if !copy.may_exist() {
                 // Another secret may take this name before the commit.
                 ctx.txn
-                    .claim(super::root(ctx.namespace).with("name claim"), &copy.name)?;
+                    .claim(&super::root(ctx.namespace).with("name claim"), &copy.name)?;
             }
             copy.announce(mark, &one.hash, now_ms);
             is_announced = true;

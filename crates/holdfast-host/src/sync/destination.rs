@@ -57,7 +57,7 @@ static DELETE_FIELDS: &[Field] = &[
 static WRITE: [Method; 1] = [SysMethod::write(write)];
 
 const fn of_kind(pattern: &'static str, summary: &'static str, fields: &'static [Field]) -> Route {
-    Route::new(pattern, summary, fields, &WRITE).exists(exists)
+    Route::new(pattern, summary, fields, &WRITE).sys_exists(exists)
 }
 
 /// The routes for destinations, below `sys/`.

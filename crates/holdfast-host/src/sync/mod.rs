@@ -47,7 +47,7 @@ const NAME: Field = in_path("name", "Name of the destination.");
 
 /// Everything that `sys/` stores.
 fn root(namespace: NamespaceId) -> Name {
-    Name::new(namespace, Class::Engine).with(mounts::SYSTEM.to_string())
+    mounts::prefix(namespace, mounts::SYSTEM)
 }
 
 /// The namespaces with associations.

@@ -2,10 +2,10 @@
 
 use super::association::{self, Association};
 use holdfast_access::{Capability, acl_of_caller};
-use holdfast_barrier::{Name, Txn, TxnError};
-use holdfast_contract::{MountEntry, Object, Refusal, SecretRead, SysContext, mounts};
+use holdfast_barrier::{Txn, TxnError};
+use holdfast_contract::{MountEntry, MountTxn, Object, Refusal, SecretRead, SysContext, mounts};
 use holdfast_engines::kv_v2;
-use holdfast_types::{CanonPath, Class, MountId, NamespaceId};
+use holdfast_types::{CanonPath, MountId, NamespaceId};
 use std::sync::Arc;
 
 /// Number of the latest version of a secret; 0 if it cannot be read, or its mount was removed.
@@ -17,8 +17,7 @@ pub(super) fn version(
     if !matches!(mounts::by_id(txn, namespace, mount)?, Some((_, false))) {
         return Ok(0);
     }
-    let root = Name::new(namespace, Class::Engine).with(mount.to_string());
-    kv_v2::readable_version(txn, root, path)
+    kv_v2::readable_version(&mut MountTxn::new(txn, namespace, mount), path)
 }
 
 fn has_versions(mount: &MountEntry) -> bool {
@@ -36,7 +35,7 @@ pub(super) fn latest(
         return Ok(None);
     };
     let number = version(ctx.txn, ctx.namespace, (mount, path))?;
-    let data = kv_v2::latest(&mut ctx.on_mount(&entry), path)?;
+    let data = kv_v2::latest(&mut ctx.confined_to(&entry), path)?;
     Ok(data.map(|data| (number, data)))
 }
 
@@ -84,7 +83,7 @@ pub(super) fn read_of(
     let place = place.map_err(|why| Refusal::Invalid(why.to_string()))?;
     Ok(SecretRead {
         place: Some((Arc::clone(mount), place)),
-        ..kv_v2::read_of(&ctx.on_mount(mount), path)
+        ..kv_v2::read_of(&ctx.confined_to(mount), path)
     })
 }
 

@@ -31,7 +31,7 @@ use holdfast_barrier::{Appended, FormatGate, Name, Stored, Txn, TxnError};
 use holdfast_contract::{
     Client, Identity, Lockout, Login, MfaFactor, MfaRequirement, Refusal, SysContext, mounts,
 };
-use holdfast_types::{CanonPath, Class, NamespaceId};
+use holdfast_types::{CanonPath, NamespaceId};
 use methods::MfaMethod;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -115,9 +115,7 @@ fn with_namespace(ctx: &SysContext<'_>, mut shown: Json) -> Json {
 }
 
 fn root(namespace: NamespaceId) -> Name {
-    Name::new(namespace, Class::Engine)
-        .with(mounts::IDENTITY.to_string())
-        .with("mfa")
+    mounts::prefix(namespace, mounts::IDENTITY).with("mfa")
 }
 
 /// The codes of a request, each with the id or name of its method.

@@ -250,7 +250,7 @@ fn new_code(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     }
     let mut given = format!("{}.{}", identity.id, random_text(ctx, 43));
     if let Some(max_age) = call.fields.duration("max_age") {
-        let token = &ctx.caller.ok_or(Refusal::Denied)?.token;
+        let token = ctx.caller.ok_or(Refusal::Denied)?.token.expose(ctx.txn);
         let record = holdfast_access::tokens::find(ctx, token)?.ok_or(Refusal::Denied)?;
         let age_ms = ctx.now_ms().saturating_sub(record.created_ms);
         if !max_age.is_zero() && u128::from(age_ms) > max_age.as_millis() {

@@ -73,7 +73,7 @@ pub(crate) static ROUTES: &[Route] = &[
             SysMethod::delete(delete),
         ],
     )
-    .vault_requires_create(settings::exists::<NamedKey>)
+    .sys_requires_create(settings::exists::<NamedKey>)
     .merges(),
     Route::new(
         "oidc/key/{name}/rotate",

@@ -44,7 +44,7 @@ pub(crate) static ROUTES: &[Route] = &[
             SysMethod::delete(delete_assignment),
         ],
     )
-    .vault_requires_create(settings::exists::<Assignment>).merges(),
+    .sys_requires_create(settings::exists::<Assignment>).merges(),
     Route::new(
         "oidc/scope",
         "Lists the scopes.",
@@ -65,7 +65,7 @@ pub(crate) static ROUTES: &[Route] = &[
             SysMethod::delete(delete_scope),
         ],
     )
-    .vault_requires_create(settings::exists::<Scope>).merges(),
+    .sys_requires_create(settings::exists::<Scope>).merges(),
     Route::new(
         "oidc/client",
         "Lists the clients.",
@@ -114,7 +114,7 @@ pub(crate) static ROUTES: &[Route] = &[
             SysMethod::delete(delete_client),
         ],
     )
-    .vault_requires_create(settings::exists::<Client>).merges(),
+    .sys_requires_create(settings::exists::<Client>).merges(),
     Route::new(
         "oidc/provider",
         "Lists the providers.",
@@ -156,7 +156,7 @@ pub(crate) static ROUTES: &[Route] = &[
             SysMethod::delete(settings::delete::<Provider>),
         ],
     )
-    .vault_requires_create(settings::exists::<Provider>).merges(),
+    .sys_requires_create(settings::exists::<Provider>).merges(),
 ];
 
 #[derive(Clone, Default, Serialize, Deserialize)]

@@ -61,7 +61,7 @@ pub(crate) static ROUTES: &[Route] = &[
             SysMethod::delete(settings::delete::<Role>),
         ],
     )
-    .vault_requires_create(settings::exists::<Role>)
+    .sys_requires_create(settings::exists::<Role>)
     .merges(),
     Route::new(
         "oidc/token/{name}",

@@ -25,10 +25,10 @@ pub(crate) struct ReadTimes(Mutex<HashMap<Name, SecretRead>>);
 impl ReadTimes {
     pub(crate) fn add(&self, read: SecretRead) {
         let mut reads = self.0.lock();
-        if let Some(known) = reads.get_mut(&read.time) {
+        if let Some(known) = reads.get_mut(&*read.time) {
             *known = read;
         } else if reads.len() < SECRETS_MAX {
-            reads.insert(read.time.clone(), read);
+            reads.insert(Name::clone(&read.time), read);
         }
     }
 

@@ -13,9 +13,9 @@ use holdfast_connectors::database::plugin::Plugins;
 use holdfast_connectors::outbound::{Asker, Trust};
 use holdfast_contract::{
     Answered, BoxFuture, Lease, Lookups, Operation, Purpose, Refusal, Route, SysContext, Work,
-    namespaces,
+    mounts, namespaces,
 };
-use holdfast_types::{Class, MountId, NamespaceId};
+use holdfast_types::{MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -109,9 +109,7 @@ impl Stored for Restricted {
 }
 
 fn restricted_name(namespace: NamespaceId, mount: MountId) -> Name {
-    Name::new(namespace, Class::Engine)
-        .with(mount.to_string())
-        .with("outbound restriction")
+    mounts::prefix(namespace, mount).with("outbound restriction")
 }
 
 fn is_tenant_with_leases(ctx: &SysContext<'_>) -> bool {

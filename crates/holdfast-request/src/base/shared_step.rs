@@ -35,7 +35,7 @@ impl Base {
                     && let Some((entry, false)) = mounts::by_id(txn, namespace, mount)?
                 {
                     let mut ctx = self.context(txn, lookups, namespace, &entry);
-                    warning = (step.run)(&mut ctx, &step.pending)?;
+                    warning = (step.run)(&mut ctx.confined(), &step.pending)?;
                     txn.delete(&step.pending)?;
                 }
                 Ok(())

@@ -78,7 +78,7 @@ pub(crate) fn check_request(ctx: &mut SysContext<'_>, path: &CanonPath) -> Resul
     let mut is_migrated = holdfast_access::tokens::is_imported(&caller.accessor)
         || ["hvb.", "b."]
             .iter()
-            .any(|prefix| caller.token.starts_with(prefix));
+            .any(|prefix| caller.token.expose(ctx.txn).starts_with(prefix));
     if (is_migrated || identity.is_some())
         && let Some(run) = last_run(ctx.txn)?
         && !run.operator.contains(&caller.accessor)

@@ -16,7 +16,7 @@ use crate::base::index;
 use crate::base::request::Request;
 use crate::seal::keyring;
 use holdfast_barrier::{Barrier, CommitError, HmacPurpose, Txn};
-use holdfast_contract::{Class, Events, InlineAuth, Kind, Refusal, Reply};
+use holdfast_contract::{Class, Events, InlineAuth, Kind, MountChange, Refusal, Reply, mounts};
 use holdfast_machine::Outcome;
 use holdfast_types::TxnId;
 use holdfast_types::limits::DEDUPE_ENTRIES;
@@ -126,11 +126,16 @@ impl Idempotent {
     pub(crate) fn response(&self, barrier: &Barrier, index: u64) -> Result<Reply, Refusal> {
         let rewritten = keyring::Progress::name();
         // Other errors would tell the client that nothing was written.
-        let Ok(Some((txn, changes))) = barrier.changes_at(index, &rewritten) else {
+        let Ok(Some((txn, mut changes))) = barrier.changes_at(index, &rewritten) else {
             return Err(unknown("its response can no longer be read"));
         };
+        // The request may also have changed records of built-in mounts, which the engine must not see.
+        changes.records.retain(|record| {
+            let id = record.name.segments().first();
+            id.is_some_and(|id| id.parse().is_ok_and(|id| !mounts::BUILTIN.contains(&id)))
+        });
         Ok(Reply {
-            data: (self.events.response)(&txn, &changes.records),
+            data: (self.events.response)(&MountChange::all(&txn, &changes.records)),
             ..Reply::none()
         })
     }

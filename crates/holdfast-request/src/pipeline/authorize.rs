@@ -38,7 +38,7 @@ pub(super) fn authorize(
         _ => None,
     };
     let exists = match (call.operation, matched.route.exists) {
-        (Operation::Write, Some(exists)) if is_checked != Some(false) => exists(ctx, call),
+        (Operation::Write, Some(check)) if is_checked != Some(false) => check.exists(ctx, call),
         _ => Ok(true),
     };
     if let Some(result) = &mut audited {

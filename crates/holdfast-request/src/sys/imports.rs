@@ -6,12 +6,12 @@ use crate::background::removal;
 use crate::base::migration;
 use holdfast_access::PolicyName;
 use holdfast_access::policies;
-use holdfast_barrier::{Name, ScanGuard};
+use holdfast_barrier::ScanGuard;
 use holdfast_contract::{
     Call, Field, Fields, MountEntry, Object, Operation, Refusal, Route, Run, SysContext, SysImport,
     decode, described, join, mounts, route_call,
 };
-use holdfast_types::{CanonPath, Class, rfc3339};
+use holdfast_types::{CanonPath, rfc3339};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
@@ -108,11 +108,14 @@ fn run(
         path: matched.path,
         params: matched.params,
     };
-    Ok(handler(ctx, &call)?.data.map_or(Json::Null, Json::Object))
+    Ok(handler
+        .handle(ctx, &call)?
+        .data
+        .map_or(Json::Null, Json::Object))
 }
 
 fn is_empty(ctx: &mut SysContext<'_>, entry: &MountEntry) -> Result<bool, Refusal> {
-    let root = Name::new(ctx.namespace, Class::Engine).with(entry.id.to_string());
+    let root = mounts::prefix(ctx.namespace, entry.id);
     Ok(entry.kind == "kv"
         && !ctx.txn.has_at_least(
             &root,

@@ -92,7 +92,7 @@ pub(crate) static SYSTEM: Kind = Kind::new(
     ],
 )
 .jobs(approvals::JOBS)
-.imports(&[imports::IMPORTS, leases::IMPORTS])
+.sys_imports(&[imports::IMPORTS, leases::IMPORTS])
 .events(&anomalies::EVENTS);
 
 /// Whether a path is that of a route with [`Route::ignores_namespace`].

@@ -67,7 +67,7 @@ pub(crate) static ROUTES: &[Route] = &[
         ],
     )
     .vault_requires_update()
-    .exists(exists),
+    .sys_exists(exists),
     Route::new(
         "internal/ui/namespaces",
         "Lists the child namespaces in which the caller has permissions.",

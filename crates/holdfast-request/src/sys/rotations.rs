@@ -23,7 +23,7 @@ fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
         let Some(list) = mount.kind(ctx.kinds).and_then(|kind| kind.rotations) else {
             continue;
         };
-        for status in list(&mut ctx.on_mount(&mount))? {
+        for status in list(&mut ctx.confined_to(&mount))? {
             let path = format!("{}{}", mount.path, status.read_path);
             if CanonPath::parse(&path).is_ok_and(|path| acl.allows(&path, Capability::Read)) {
                 shown.push(show(&mount, &status));

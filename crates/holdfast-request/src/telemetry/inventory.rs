@@ -163,7 +163,7 @@ async fn count_mount(
             let now_ms = txn.now_ms();
             let mut lookups = Lookups::default();
             let mut ctx = base.context(&mut txn, &mut lookups, namespace, mount);
-            let Some(secrets) = next(&mut ctx, &mut cursor, PAGE)? else {
+            let Some(secrets) = next(&mut ctx.confined(), &mut cursor, PAGE)? else {
                 return Ok(());
             };
             for secret in &secrets {

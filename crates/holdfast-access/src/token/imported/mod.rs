@@ -7,7 +7,7 @@ pub(crate) mod spelling;
 use holdfast_barrier::{Name, Txn, TxnError};
 use holdfast_contract::{Refusal, SysContext, SysImport, mounts};
 use holdfast_lease::{Expiring, reschedule};
-use holdfast_types::{Class, NamespaceId};
+use holdfast_types::NamespaceId;
 use serde_json::Value as Json;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
@@ -55,9 +55,7 @@ pub fn no_state(_: &mut SysContext<'_>, _: &str) -> Result<Option<Json>, Refusal
 
 /// A name in the token store of the root namespace. Tokens do not say where they belong.
 fn name(path: &str) -> Name {
-    Name::new(NamespaceId::ROOT, Class::Engine)
-        .with(mounts::TOKEN.to_string())
-        .with_all(path.split('/'))
+    mounts::prefix(NamespaceId::ROOT, mounts::TOKEN).with_all(path.split('/'))
 }
 
 /// Moves the time at which the leader deletes the records at and below [`name`].

@@ -8,8 +8,9 @@ use crate::pki::x509::encoded;
 use crate::support::listing::page;
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use der::Decode;
-use holdfast_barrier::{Appended, FormatGate, Name, ScanGuard, Stored};
-use holdfast_contract::{Call, Context, Object, Refusal, Reply};
+use holdfast_contract::{
+    Appended, Call, Context, FormatGate, MountName, Object, Refusal, Reply, ScanGuard, Stored,
+};
 use holdfast_keys::PublicKey;
 use holdfast_types::rfc3339_sortable;
 use serde::{Deserialize, Serialize};
@@ -74,7 +75,7 @@ fn derived_id(directory: &str, thumbprint: &str) -> String {
 }
 
 /// The record with the id of an imported account, which its client knows and which therefore stays.
-pub(super) fn imported_id(ctx: &Context<'_>, directory: &str, thumbprint: &str) -> Name {
+pub(super) fn imported_id(ctx: &Context<'_>, directory: &str, thumbprint: &str) -> MountName {
     records(ctx, "imported").with(derived_id(directory, thumbprint))
 }
 

@@ -4,8 +4,10 @@ use crate::pki::list_or_null;
 use crate::support::fields::{duration, flag, list, text, to_object};
 use crate::support::input::updated;
 use crate::support::storage::Singleton;
-use holdfast_barrier::{Appended, FormatGate, Stored};
-use holdfast_contract::{Call, Context, Field, Refusal, Reply, check_networks, contains_networks};
+use holdfast_contract::{
+    Appended, Call, Context, Field, FormatGate, Refusal, Reply, Stored, check_networks,
+    contains_networks,
+};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;

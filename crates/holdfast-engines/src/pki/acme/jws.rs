@@ -6,8 +6,7 @@ use super::{Directory, limits};
 use data_encoding::BASE64URL_NOPAD;
 use der::Encode;
 use der::asn1::{Any, BitString, ObjectIdentifier};
-use holdfast_barrier::HmacPurpose;
-use holdfast_contract::{Call, Context, Object};
+use holdfast_contract::{Call, Context, MountHmac, Object};
 use holdfast_keys::der::{ecdsa_to_asn1, write_integers};
 use holdfast_keys::{Hash, KeyType, PublicKey, RsaPadding, Scheme};
 use serde_json::{Value as Json, json};
@@ -231,10 +230,7 @@ impl Binding {
 }
 
 fn nonce_hash(ctx: &Context<'_>, start: &[u8]) -> [u8; 16] {
-    let mount = ctx.mount.id.to_string();
-    let hash = ctx
-        .txn
-        .hmac(HmacPurpose::ACME_NONCE, &[mount.as_bytes(), start]);
+    let hash = ctx.txn.hmac(MountHmac::AcmeNonce, &[start]);
     let mut short = [0; 16];
     short.copy_from_slice(&hash[..16]);
     short

@@ -9,8 +9,7 @@
 //! - Used nonces are stored with the account, in a fixed number of records.
 
 use super::records;
-use holdfast_barrier::Stored;
-use holdfast_contract::{Context, Refusal};
+use holdfast_contract::{Context, Refusal, Stored};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 

@@ -5,8 +5,7 @@ use super::order::Order;
 use super::records;
 use crate::support::fields::{in_path, text};
 use crate::support::listing::{self, AFTER, LIMIT};
-use holdfast_barrier::{FormatGate, ScanGuard};
-use holdfast_contract::{Call, Context, Method, Refusal, Reply, Route};
+use holdfast_contract::{Call, Context, FormatGate, Method, Refusal, Reply, Route, ScanGuard};
 use holdfast_types::rfc3339;
 use serde_json::json;
 

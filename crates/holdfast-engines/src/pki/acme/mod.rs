@@ -27,8 +27,9 @@ use super::role::Role;
 use crate::support::fields::{in_path, secret};
 use crate::support::named::Named;
 use config::Config;
-use holdfast_barrier::Name;
-use holdfast_contract::{Call, Context, Field, Guard, Method, Refusal, Reply, Route, join};
+use holdfast_contract::{
+    Call, Context, Field, Guard, Method, MountName, Refusal, Reply, Route, join,
+};
 use problem::{Failure, Problem};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
@@ -97,7 +98,7 @@ pub(super) static ROUTES: &[Route] = &[
     .merges(),
 ];
 
-fn records(ctx: &Context<'_>, kind: &str) -> Name {
+fn records(ctx: &Context<'_>, kind: &str) -> MountName {
     ctx.root().with("acme").with(kind)
 }
 

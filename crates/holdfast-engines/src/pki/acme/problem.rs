@@ -63,7 +63,7 @@ impl Failure {
         if !ctx.txn.is_linearizable() {
             return Err(Refusal::Invalid(problem.detail));
         }
-        ctx.txn.discard_writes();
+        ctx.txn.discard_writes()?;
         let document = json!({
             "type": format!("urn:ietf:params:acme:error:{}", problem.kind),
             "detail": problem.detail,

@@ -5,7 +5,7 @@ pub(crate) mod routes;
 use crate::base::Base;
 use crate::base::metrics::Background;
 use holdfast_barrier::{Txn, TxnError};
-use holdfast_contract::{Kind, Refusal, mounts};
+use holdfast_contract::{JobFn, Kind, Refusal, mounts};
 use holdfast_lease::jobs::{self, JobRecord};
 use holdfast_types::{MountId, NamespaceId};
 use std::time::Duration;
@@ -106,7 +106,11 @@ pub(crate) async fn run_job(
             let text = "the leader's version does not have this job; upgrade all nodes";
             Refusal::Invalid(text.to_owned())
         })?;
-        let next = (job.run)(&mut base.context(txn, lookups, namespace, &entry))?;
+        let ctx = &mut base.context(txn, lookups, namespace, &entry);
+        let next = match job.run {
+            JobFn::Confined(run) => run(&mut ctx.confined())?,
+            JobFn::Sys(run) => run(ctx)?,
+        };
         error.extend(lookups.warnings.join("; ").chars().take(ERROR_CHARS_MAX));
         let failures = record.failures.saturating_add(1);
         let record = JobRecord {

@@ -7,7 +7,7 @@ use crate::cluster::snapshots::Snapshots;
 use holdfast_barrier::snapshot::{OpenError, OpenSnapshot};
 use holdfast_barrier::{Barrier, Txn};
 use holdfast_contract::{
-    Call, Client, Effect, Fields, Handler, Lookups, Method, MountEntry, Refusal, Reply, SysContext,
+    Call, Client, Effect, Fields, Lookups, Method, MountEntry, Refusal, Reply, RouteFn, SysContext,
     Upload, mounts,
 };
 use holdfast_types::hyphenated;
@@ -126,16 +126,16 @@ impl Snapshots {
         ctx: &mut SysContext<'_>,
         call: &Call,
         method: &Method,
-        handler: Handler,
+        handler: RouteFn<Reply>,
         query: &[(String, String)],
     ) -> Result<Reply, Refusal> {
         let Some((_, id)) = query.iter().find(|(name, _)| name == PARAMETER) else {
-            return handler(ctx, call);
+            return handler.handle(ctx, call);
         };
         let begin = || barrier.begin_in(&self.find(id)?).map_err(not_opened);
         if ctx.mount.path == "sys/" && call.path.as_str() == RESTORE {
             *restore_source(ctx).lock() = Some(begin()?);
-            return handler(ctx, call);
+            return handler.handle(ctx, call);
         }
         let kind = ctx.mount.kind(ctx.kinds);
         if method.effect != Effect::Read || kind.is_none_or(|kind| kind.stored.is_none()) {
@@ -150,7 +150,7 @@ impl Snapshots {
             lookups: &mut Lookups::default(),
             ..ctx.on_mount(&mount)
         };
-        let mut reply = handler(&mut old, call)?;
+        let mut reply = handler.handle(&mut old, call)?;
         // Otherwise this would count as a read of the live secret.
         reply.reads.clear();
         Ok(reply)
@@ -159,7 +159,7 @@ impl Snapshots {
 
 /// Hands the state in the snapshot to the handler of [`RESTORE`]; `None` if the query names no snapshot.
 pub(crate) fn restore_source(ctx: &mut SysContext<'_>) -> Arc<Mutex<Option<Txn>>> {
-    ctx.once(RESTORE, |_| Mutex::new(None))
+    ctx.confined().once(RESTORE, |_| Mutex::new(None))
 }
 
 /// The mount of a live context, as a snapshot has it.

@@ -63,7 +63,7 @@ async fn delete_in(base: &Base, namespace: NamespaceId, mount: &MountEntry) -> R
             let guard = ScanGuard::Tolerated("a new credential does not predate the restore");
             let paths = ctx.txn.next_below(&below, &mut cursor, AT_ONCE, guard)?;
             for path in &paths {
-                match delete(&mut ctx, path) {
+                match delete(&mut ctx.confined(), path) {
                     // Nobody can log in with it, and it must not prevent a backup.
                     Err(Refusal::Txn(error @ TxnError::Corrupt(_))) => {
                         tracing::error!(mount = %mount.id, %error, "cannot read a credential");

@@ -5,11 +5,9 @@
 
 use super::profile::{Counts, FADE_DAYS, Moment, Profile, Reason};
 use super::recent::{Read, Seen, network_text};
-use holdfast_barrier::{
-    ChangedRecord, HmacPurpose, Name, RecordChange, ScanGuard, Stored, Tally, Txn, TxnError,
-};
-use holdfast_contract::{Events, MountEvent, mounts};
-use holdfast_types::{Class, NamespaceId};
+use holdfast_barrier::{HmacPurpose, Name, RecordChange, ScanGuard, Stored, Tally, Txn, TxnError};
+use holdfast_contract::{Events, MountChange, MountEvent, mounts};
+use holdfast_types::NamespaceId;
 use serde::{Deserialize, Serialize};
 
 /// Maximum number of findings of unusual access per namespace. Further ones are only counted, so
@@ -30,9 +28,7 @@ const FINDINGS: &str = "unusual-access";
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 pub(crate) fn findings(namespace: NamespaceId) -> Name {
-    Name::new(namespace, Class::Engine)
-        .with(mounts::SYSTEM.to_string())
-        .with(FINDINGS)
+    mounts::prefix(namespace, mounts::SYSTEM).with(FINDINGS)
 }
 
 /// A secret in a finding.
@@ -331,18 +327,18 @@ fn has_room(
 pub(crate) static EVENTS: Events = Events {
     prefix: "unusual-access",
     describe,
-    response: |_, _| None,
+    response: |_| None,
 };
 
-fn describe(txn: &Txn, changed: &[ChangedRecord]) -> Vec<MountEvent> {
-    let described = |record: &ChangedRecord| {
-        let [_, part, id] = record.name.segments() else {
+fn describe(changed: &[MountChange<'_>]) -> Vec<MountEvent> {
+    let described = |record: &MountChange<'_>| {
+        let [part, id] = record.path() else {
             return None;
         };
-        if part != FINDINGS || record.change == RecordChange::Deleted {
+        if part != FINDINGS || record.change() == RecordChange::Deleted {
             return None;
         }
-        let finding = txn.changed_value::<Finding>(record)?;
+        let finding = record.value::<Finding>()?;
         if finding.first_ms != finding.last_ms || finding.expected_ms > 0 {
             return None;
         }

@@ -10,7 +10,7 @@
 use super::recent::{RATE_MIN, Read, Reader, network_text};
 use holdfast_barrier::{Name, ScanGuard, Stored, Txn, TxnError};
 use holdfast_contract::mounts;
-use holdfast_types::{Class, MountId, NamespaceId};
+use holdfast_types::{MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -46,9 +46,7 @@ const PROFILES_MAX: [usize; 3] = [8_000, 9_000, 10_000];
 const ALL: &str = "/";
 
 fn profiles(namespace: NamespaceId) -> Name {
-    Name::new(namespace, Class::Engine)
-        .with(mounts::SYSTEM.to_string())
-        .with("access-profile")
+    mounts::prefix(namespace, mounts::SYSTEM).with("access-profile")
 }
 
 /// The parent name of the profiles of a mount's secrets.

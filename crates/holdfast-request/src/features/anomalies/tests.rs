@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 fn caller(name: &str) -> Caller {
     Caller {
-        token: String::new().into(),
+        token: holdfast_contract::CallerToken::new(""),
         token_key: String::new(),
         accessor: String::new(),
         policies: vec!["root".to_owned()],

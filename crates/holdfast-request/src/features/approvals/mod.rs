@@ -34,7 +34,7 @@ use holdfast_contract::{
 };
 use holdfast_lease::{Expiring, schedule, unschedule};
 use holdfast_types::rfc3339;
-use holdfast_types::{CanonPath, Class, NamespaceId};
+use holdfast_types::{CanonPath, NamespaceId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
@@ -102,9 +102,7 @@ struct Content {
 }
 
 fn names(home: NamespaceId) -> Name {
-    Name::new(home, Class::Engine)
-        .with(mounts::SYSTEM.to_string())
-        .with("approval")
+    mounts::prefix(home, mounts::SYSTEM).with("approval")
 }
 
 pub(crate) fn name(home: NamespaceId, accessor: &str) -> Name {
@@ -208,7 +206,7 @@ fn ask(
     let caller = ctx.caller.ok_or(Refusal::Denied)?;
     let identity = requester(caller, request, matched)?;
     let home = caller.home.id;
-    let token_key = tokens::key(ctx.txn, &caller.token);
+    let token_key = tokens::key(ctx.txn, caller.token.expose(ctx.txn));
     let mut content = Content::new(request);
     if let Some(reply) = repeat(ctx.txn, home, (&token_key, &needed.factors), &content)? {
         return Ok(reply);
@@ -419,7 +417,7 @@ pub(crate) fn resume(
 ) -> Result<Request, Refusal> {
     let caller = ctx.caller.ok_or(Refusal::Denied)?;
     let (_, content, waiting) = find(ctx.txn, &token)?;
-    if waiting.token_key != tokens::key(ctx.txn, &caller.token) {
+    if waiting.token_key != tokens::key(ctx.txn, caller.token.expose(ctx.txn)) {
         let text = "the request of this wrapping token needed approval: unwrap it with the token that made the request; if you have logged in again since, ask again";
         return Err(Refusal::Invalid(text.to_owned()));
     }
@@ -442,7 +440,7 @@ pub(crate) fn resume(
             path
         },
         namespace: content.namespace,
-        token: Some(caller.token.to_string()),
+        token: Some(caller.token.expose(ctx.txn).to_string()),
         body: content.body,
         query: content.query,
         client,

@@ -8,10 +8,12 @@ use super::{Waiting, all, name};
 use holdfast_access::tokens;
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_connectors::http::Request;
-use holdfast_contract::{BoxFuture, Job, Lookup, LookupError, Refusal, SysContext, Work, mounts};
+use holdfast_contract::{
+    BoxFuture, Job, JobFn, Lookup, LookupError, Refusal, SysContext, Work, mounts,
+};
 use holdfast_lease::jobs;
 use holdfast_sanitize::one_line;
-use holdfast_types::{Class, NamespaceId};
+use holdfast_types::NamespaceId;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use std::time::Duration;
@@ -31,7 +33,7 @@ const RETRY: Duration = Duration::from_secs(30);
 pub(crate) static JOBS: &[Job] = &[Job {
     name: ANNOUNCE,
     every: Duration::from_secs(24 * 3600),
-    run: announce,
+    run: JobFn::Sys(announce),
 }];
 
 /// The settings of a namespace.
@@ -52,9 +54,7 @@ impl Stored for Settings {
 
 impl Settings {
     pub(crate) fn name(home: NamespaceId) -> Name {
-        Name::new(home, Class::Engine)
-            .with(mounts::SYSTEM.to_string())
-            .with("approval settings")
+        mounts::prefix(home, mounts::SYSTEM).with("approval settings")
     }
 
     pub(crate) fn load(txn: &mut Txn, home: NamespaceId) -> Result<Self, TxnError> {
@@ -92,9 +92,7 @@ impl Stored for Trouble {
 
 impl Trouble {
     pub(crate) fn name(home: NamespaceId) -> Name {
-        Name::new(home, Class::Engine)
-            .with(mounts::SYSTEM.to_string())
-            .with("approval webhook trouble")
+        mounts::prefix(home, mounts::SYSTEM).with("approval webhook trouble")
     }
 }
 

@@ -247,7 +247,7 @@ pub(super) fn call_route(
         fields,
     };
     // Before the check, because an empty list leaves no gap for a caller who may not see it.
-    let mut data = handler(ctx, &call)?.data.unwrap_or_default();
+    let mut data = handler.handle(ctx, &call)?.data.unwrap_or_default();
     let capability = match operation {
         Operation::List => Capability::List,
         _ => Capability::Read,

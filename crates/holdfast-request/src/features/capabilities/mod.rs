@@ -239,7 +239,10 @@ fn of_caller(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn of_token(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let token = call.fields.text("token").unwrap_or_default();
     // The calling token is not validated again, because this request may be its last allowed use.
-    if ctx.caller.is_some_and(|caller| *caller.token == token) {
+    if ctx
+        .caller
+        .is_some_and(|caller| caller.token.expose(ctx.txn) == token)
+    {
         return of_caller(ctx, call);
     }
     let found = tokens::find(ctx, token)?;

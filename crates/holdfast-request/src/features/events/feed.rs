@@ -3,7 +3,7 @@
 use crate::seal::keyring;
 use holdfast_access::tokens;
 use holdfast_barrier::{Barrier, ChangedRecord, HmacPurpose, Txn, TxnError};
-use holdfast_contract::{Event, Kind, Kinds, Refusal, mounts, namespaces};
+use holdfast_contract::{Event, Kind, Kinds, MountChange, Refusal, mounts, namespaces};
 use holdfast_types::rfc3339;
 use holdfast_types::{MountId, TxnId};
 use parking_lot::Mutex;
@@ -208,7 +208,7 @@ impl Feed {
         else {
             return Ok(Vec::new());
         };
-        let described = (events.describe)(txn, records).into_iter();
+        let described = (events.describe)(&MountChange::all(txn, records)).into_iter();
         let event = |mut change: holdfast_contract::MountEvent| {
             for path in [&mut change.path, &mut change.data_path, &mut change.secret] {
                 path.insert_str(0, &mount.path);

@@ -268,7 +268,7 @@ fn replacement(
         return Ok(Replacement::Missing);
     };
     match engine.mount.kind(ctx.kinds).and_then(|kind| kind.stored) {
-        Some(stored) => (stored.replacement)(&mut engine.context(ctx), &rest, leaked_ms),
+        Some(stored) => (stored.replacement)(&mut engine.context(ctx).confined(), &rest, leaked_ms),
         None => Ok(Replacement::Missing),
     }
 }

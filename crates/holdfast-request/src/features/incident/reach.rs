@@ -115,7 +115,7 @@ pub(super) fn rotations(
     let list = engine.mount.kind(ctx.kinds).and_then(|kind| kind.rotations);
     list.map_or_else(
         || Ok(Vec::new()),
-        |list| engine.context(ctx).unverified(list),
+        |list| engine.context(ctx).confined().unverified(list),
     )
 }
 
@@ -210,7 +210,8 @@ fn of_path(ctx: &mut SysContext<'_>, path: &str) -> Result<Reply, Refusal> {
     let stored = engine.mount.kind(ctx.kinds).and_then(|kind| kind.stored);
     let is_stored = match stored {
         Some(stored) if secrets.is_empty() => {
-            (stored.replacement)(&mut engine.context(ctx), &rest, u64::MAX)? != Replacement::Missing
+            (stored.replacement)(&mut engine.context(ctx).confined(), &rest, u64::MAX)?
+                != Replacement::Missing
         }
         _ => false,
     };
@@ -298,7 +299,7 @@ fn add_stored(
     let Some(stored) = engine.mount.kind(ctx.kinds).and_then(|kind| kind.stored) else {
         return Ok(());
     };
-    let found = match (stored.list)(&mut engine.context(ctx)) {
+    let found = match (stored.list)(&mut engine.context(ctx).confined()) {
         Err(Refusal::Txn(TxnError::TooLarge(_))) => {
             page.not_listed.push(engine.path.clone());
             return Ok(());

@@ -168,7 +168,7 @@ fn try_create(
     ))?;
     lookups.pauses = true;
     let mut ctx = base.context(txn, lookups, namespace, &mount);
-    let created = create(&mut ctx, &lease);
+    let created = create(&mut ctx.confined(), &lease);
     let now_ms = ctx.stamp_ms();
     let mut lease = (*lease).clone();
     if let Some(data) = lookups.lease_data() {
@@ -337,7 +337,8 @@ fn try_revoke(
     };
     if let Some((mount, handlers)) = issuer(base, txn, namespace, id.mount)? {
         lookups.purpose = outbound::revocation(txn, namespace, &lease)?;
-        (handlers.revoke)(&mut base.context(txn, lookups, namespace, &mount), &lease)?;
+        let mut ctx = base.context(txn, lookups, namespace, &mount);
+        (handlers.revoke)(&mut ctx.confined(), &lease)?;
     }
     if lookups.shared_step.is_some() {
         return Ok(());

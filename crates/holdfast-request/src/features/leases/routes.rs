@@ -2,11 +2,11 @@
 
 use super::counts::{count, irrevocable};
 use super::{issue, tokens};
-use holdfast_barrier::{ScanGuard, Txn};
+use holdfast_barrier::ScanGuard;
 use holdfast_contract::mount_walk::CHILD_NAMESPACES;
 use holdfast_contract::{
-    Call, Effect, Field, FieldKind, FollowUp, Guard, Lease, LeaseState, MountEntry, Operation,
-    Refusal, Reply, Route, SysContext, SysMethod, mounts,
+    Call, Field, FieldKind, FollowUp, Guard, Lease, LeaseState, MountEntry, Refusal, Reply, Route,
+    SysContext, SysMethod, mounts,
 };
 use holdfast_lease::{LeaseId, leases};
 use holdfast_types::{CanonPath, MountId};
@@ -167,7 +167,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "leases",
         "Lists irrevocable leases, whose revocation failed.",
         &[TYPE, CHILD_NAMESPACES],
-        &[SysMethod::new(Operation::Read, Effect::Read, irrevocable)],
+        &[SysMethod::read(irrevocable)],
     )
     .guard(Guard::Sudo),
 ];
@@ -307,7 +307,7 @@ fn renew(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         requested_s
     };
     // All evaluations get the same, because the other system gets the time that is left.
-    let begun_ms = *ctx.once("renewal", Txn::stamp_ms);
+    let begun_ms = *ctx.confined().once("renewal", |txn| txn.stamp_ms());
     let end_ms = begun_ms
         .saturating_add(ttl_s.saturating_mul(1000))
         .min(lease.last_ms);
@@ -319,7 +319,7 @@ fn renew(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let handlers = handlers.ok_or(Refusal::Internal("mount kind without leases"))?;
     // If the commit fails afterwards, the secret is still removed when the lease expires.
     ctx.lookups.changes = true;
-    (handlers.renew)(&mut ctx.on_mount(&mount), &lease, left_s)?;
+    (handlers.renew)(&mut ctx.confined_to(&mount), &lease, left_s)?;
     let mut lease = (*lease).clone();
     lease.expires_ms = end_ms;
     lease.renewed_ms = now_ms;

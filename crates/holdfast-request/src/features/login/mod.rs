@@ -30,7 +30,7 @@ pub(crate) fn token(
 ) -> Result<(), Refusal> {
     // As in Vault, a deployer can log in with AppRole for a workload in another network.
     let is_admitted = ctx.mount.kind == "approle" || login.settings.admits(ctx.client.ip());
-    if !is_admitted || ctx.is_locked_out(&login.alias)? {
+    if !is_admitted || ctx.confined().is_locked_out(&login.alias)? {
         return Err(Refusal::Denied);
     }
     if !ctx.mount.lockout.disabled {

@@ -39,16 +39,18 @@ fn validate(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut ctx = ctx.on_mount(&mount);
     let kind = mount.kind(ctx.kinds);
     if let Some(resume) = kind.and_then(|kind| kind.resume_login)
-        && !resume(&mut ctx, &pending.login)?
+        && !resume(&mut ctx.confined(), &pending.login)?
     {
         return Err(Refusal::Denied);
     }
     // The user may have been deleted, or have lost policies, since the password was checked.
     if let Some(renew) = kind.and_then(|kind| kind.renew_login) {
-        renew(&mut ctx, &Issuer::of(mount.id, &pending.login)).map_err(|why| match why {
-            Refusal::Invalid(_) => Refusal::Denied,
-            other => other,
-        })?;
+        renew(&mut ctx.confined(), &Issuer::of(mount.id, &pending.login)).map_err(
+            |why| match why {
+                Refusal::Invalid(_) => Refusal::Denied,
+                other => other,
+            },
+        )?;
     }
     login::token(&mut ctx, pending.login, &path, &resumed.codes, &mut reply)?;
     Ok(reply)

@@ -50,7 +50,7 @@ pub(super) fn check_access(ctx: &mut SysContext<'_>, item: &Item) -> Result<(), 
         return Ok(());
     }
     let path = CanonPath::parse("sys/migration/import").map_err(|_| Refusal::Internal("path"))?;
-    let now = authenticate_token(ctx.txn, &caller.token, ctx.client.ip());
+    let now = authenticate_token(ctx.txn, caller.token.expose(ctx.txn), ctx.client.ip());
     match now.and_then(|(now, _)| acl_of_caller(ctx.txn, &now, "")) {
         Ok(acl) if acl.allows(&path, Capability::Sudo) && acl.allows(&path, Capability::Update) => {
             Ok(())

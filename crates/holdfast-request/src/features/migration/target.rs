@@ -3,7 +3,7 @@
 use holdfast_barrier::{Txn, TxnError};
 use holdfast_contract::{
     Call, Effect, FollowUp, Import, Kind, Matched, MountEntry, Namespace, Object, Operation,
-    Refusal, Reply, Rewrite, Run, SysContext, decode, mounts, namespaces, route_call,
+    Refusal, Reply, Rewrite, Run, SysContext, SysImport, decode, mounts, namespaces, route_call,
 };
 use holdfast_types::{CanonPath, MountId};
 use serde_json::Value as Json;
@@ -25,6 +25,7 @@ pub(super) fn locate(
 
 pub(super) enum Target<'a> {
     Import(&'static Import, &'a str),
+    SysImport(&'static SysImport, &'a str),
     Route(&'static Kind, CanonPath),
 }
 
@@ -32,6 +33,10 @@ impl<'a> Target<'a> {
     pub(super) fn of(ctx: &SysContext<'_>, name: &str, key: &'a str) -> Result<Self, Refusal> {
         let kind = ctx.mount.kind(ctx.kinds);
         let kind = kind.ok_or(Refusal::Internal("unknown mount kind"))?;
+        let mut privileged = kind.sys_imports.iter().copied().flatten();
+        if let Some(import) = privileged.find(|import| import.name == name) {
+            return Ok(Self::SysImport(import, key));
+        }
         if !name.is_empty() {
             let mut imports = kind.imports.iter().copied().flatten();
             let found = imports.find(|import| import.name == name);
@@ -51,7 +56,7 @@ impl<'a> Target<'a> {
     /// Refuses a write for reasons that depend on no other record.
     pub(super) fn check(&self, data: &Json) -> Result<(), Refusal> {
         match self {
-            Self::Import(..) => Ok(()),
+            Self::Import(..) | Self::SysImport(..) => Ok(()),
             Self::Route(kind, path) => decoded(&written(kind, path)?, body(data)?).map(drop),
         }
     }
@@ -59,7 +64,7 @@ impl<'a> Target<'a> {
     /// Whether it is the configuration of a mount, of which there is only one.
     pub(super) fn is_single(&self) -> bool {
         match self {
-            Self::Import(..) => false,
+            Self::Import(..) | Self::SysImport(..) => false,
             Self::Route(kind, path) => written(kind, path).is_ok_and(|to| to.params.is_empty()),
         }
     }
@@ -77,7 +82,8 @@ impl<'a> Target<'a> {
     /// `None` if there is no record, or no route that reads it.
     pub(super) fn state(&self, ctx: &mut SysContext<'_>) -> Result<Option<Json>, Refusal> {
         let (kind, path) = match self {
-            Self::Import(import, key) => return (import.state)(ctx, key),
+            Self::Import(import, key) => return (import.state)(&mut ctx.confined(), key),
+            Self::SysImport(import, key) => return (import.state)(ctx, key),
             Self::Route(kind, path) => (kind, path),
         };
         let read = route_call(kind.routes, Operation::Read, path).ok();
@@ -124,7 +130,10 @@ impl<'a> Target<'a> {
         data: &Json,
     ) -> Result<Vec<String>, Refusal> {
         match self {
-            Self::Import(import, key) => (import.put)(ctx, key, data).map(|()| Vec::new()),
+            Self::Import(import, key) => {
+                (import.put)(&mut ctx.confined(), key, data).map(|()| Vec::new())
+            }
+            Self::SysImport(import, key) => (import.put)(ctx, key, data).map(|()| Vec::new()),
             Self::Route(kind, path) => Ok(run(ctx, &written(kind, path)?, body(data)?)?.warnings),
         }
     }
@@ -132,7 +141,10 @@ impl<'a> Target<'a> {
     /// Returns false if the route cannot delete.
     pub(super) fn remove(&self, ctx: &mut SysContext<'_>) -> Result<bool, Refusal> {
         let (kind, path) = match self {
-            Self::Import(import, key) => return (import.remove)(ctx, key).map(|()| true),
+            Self::Import(import, key) => {
+                return (import.remove)(&mut ctx.confined(), key).map(|()| true);
+            }
+            Self::SysImport(import, key) => return (import.remove)(ctx, key).map(|()| true),
             Self::Route(kind, path) => (kind, path),
         };
         let Ok(delete) = route_call(kind.routes, Operation::Delete, path) else {
@@ -180,7 +192,7 @@ fn decoded(matched: &Matched, body: Object) -> Result<Call, Refusal> {
 fn run(ctx: &mut SysContext<'_>, matched: &Matched, body: Object) -> Result<Reply, Refusal> {
     if let Run::InTransaction(handler) = matched.method.run {
         let call = decoded(matched, body)?;
-        let reply = handler(ctx, &call)?;
+        let reply = handler.handle(ctx, &call)?;
         // The leader revokes leases that have ended.
         if !reply.again && matches!(reply.follow_up, None | Some(FollowUp::Revoke(_))) {
             return Ok(reply);

@@ -25,7 +25,7 @@ use crate::features::quotas::rate_limit::{Counters, Rate};
 use crate::seal::holders::OPEN_PATHS;
 use holdfast_access::acl_of_caller;
 use holdfast_barrier::{Appended, Barrier, FormatGate, Name, ScanGuard, Stored, Txn, TxnError};
-use holdfast_contract::{MountEntry, Namespace, Refusal, namespaces, normal_name};
+use holdfast_contract::{MountEntry, MountTxn, Namespace, Refusal, namespaces, normal_name};
 use holdfast_lease::limits::{self, Scope};
 use holdfast_types::{Class, MountId, NamespaceId};
 use parking_lot::Mutex;
@@ -541,10 +541,7 @@ fn login_role(base: &Base, request: &Request) -> Option<String> {
     }
     given.extend(request.body.clone());
     let role = match mount.kind(&base.kinds)?.login_role {
-        Some(find) => {
-            let root = Name::new(namespace.id, Class::Engine).with(mount.id.to_string());
-            find(&mut txn, &root, &given).ok()??
-        }
+        Some(find) => find(&mut MountTxn::new(&mut txn, namespace.id, mount.id), &given).ok()??,
         None => match user.trim_matches('/') {
             "" => given.get("role")?.as_str()?.to_owned(),
             user => user.to_owned(),

@@ -8,8 +8,8 @@ use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD};
 use holdfast_barrier::ShareBackup;
 use holdfast_contract::{
-    Call, CeremonyAction, Effect, Field, FieldKind, Guard, Method, NodeAction, Operation, Refusal,
-    Reply, Route, SysContext, SysMethod,
+    Call, CeremonyAction, Field, FieldKind, Guard, Method, NodeAction, Operation, Refusal, Reply,
+    Route, SysContext, SysMethod,
 };
 use serde_json::{Map, Value as Json, json};
 
@@ -232,7 +232,7 @@ pub(crate) static ROUTES: &[Route] = &[
         &[],
         &[
             SysMethod::read(read_backup),
-            SysMethod::new(Operation::Delete, Effect::Write, delete_backup),
+            SysMethod::delete(delete_backup),
         ],
     )
     .guard(Guard::Sudo),

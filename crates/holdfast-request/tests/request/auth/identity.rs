@@ -24,7 +24,7 @@ pub(crate) static DIRECTORY: Kind = Kind::new(
     .guard(Guard::Open)]],
 )
 .renew_login(|ctx, issuer| {
-    holdfast_identity::update_groups(ctx, &issuer.alias, &[])?;
+    ctx.host().update_groups(&issuer.alias, &[])?;
     Ok(TokenSettings::default())
 });
 

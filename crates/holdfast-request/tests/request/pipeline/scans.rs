@@ -197,7 +197,7 @@ async fn concurrent_claims_of_one_text_conflict() {
     let barrier = cluster.node.0.barrier();
     let [first, same, other] = ["app", "APP", "web"].map(|text| {
         let mut txn = barrier.begin_local().unwrap();
-        txn.claim(Name::new(ROOT, Class::Config).with("test"), text)
+        txn.claim(&Name::new(ROOT, Class::Config).with("test"), text)
             .unwrap();
         txn
     });

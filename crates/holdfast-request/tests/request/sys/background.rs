@@ -3,8 +3,8 @@
 use crate::features::leases::{MINUTE_MS, accounts, cluster_with_accounts, hours_pass};
 use crate::fixture::{TestCluster, expect_denied, expect_ok};
 use holdfast_contract::{
-    BoxFuture, Call, Class, Context, Job, Kind, Lease, LeaseHandlers, Lookup, LookupError, Method,
-    NewLease, Object, Refusal, Reply, Route, Work,
+    BoxFuture, Call, Class, Context, Job, JobFn, Kind, Lease, LeaseHandlers, Lookup, LookupError,
+    Method, NewLease, Object, Refusal, Reply, Route, Work,
 };
 use serde_json::{Value as Json, json};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -29,7 +29,7 @@ pub(crate) static FAULTY: Kind = Kind::new(
 .jobs(&[Job {
     name: "work",
     every: Duration::from_millis(DAY_MS),
-    run: |ctx| fail(ctx).map(|()| None),
+    run: JobFn::Confined(|ctx| fail(ctx).map(|()| None)),
 }])
 .leases(&LeaseHandlers {
     create: Some(|_, _| Ok(Object::new())),

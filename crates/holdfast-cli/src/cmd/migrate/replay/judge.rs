@@ -14,7 +14,7 @@ use crate::session::Session;
 use holdfast_access::create_update::SwitchedRoute;
 use holdfast_access::tokens::is_imported;
 use holdfast_access::{Acl, Capability, Policy, parse_policy};
-use holdfast_contract::{Effect, Field, FieldKind, Guard, Identity, Matched, Method};
+use holdfast_contract::{Field, FieldKind, Guard, Identity, Matched, Method};
 use holdfast_contract::{Operation, Refusal, Route, normal_name, route_call};
 use holdfast_types::CanonPath;
 use serde_json::Value as Json;
@@ -75,7 +75,10 @@ fn route(line: &Json) -> Option<Route> {
     let (mut names, mut methods) = (Vec::new(), Vec::new());
     for word in words {
         match serde_json::from_value(word.into()) {
-            Ok(it) => methods.push(Method::new(it, Effect::Read, |_, _| Err(Refusal::Denied))),
+            Ok(operation) => methods.push(Method {
+                operation,
+                ..Method::read(|_, _| Err(Refusal::Denied))
+            }),
             Err(_) => names.push(Field::new(word, FieldKind::Name, "").in_path()),
         }
     }

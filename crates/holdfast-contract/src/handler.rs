@@ -1,0 +1,55 @@
+//! The functions of a route, and what the reply of a confined one may ask for.
+
+use crate::{Call, Context, FollowUp, MountEntry, Refusal, Reply, SysContext};
+
+/// A handler of an engine or auth method.
+pub type Handler<T = Reply> = fn(&mut Context<'_>, &Call) -> Result<T, Refusal>;
+/// A privileged handler.
+pub type SysHandler<T = Reply> = fn(&mut SysContext<'_>, &Call) -> Result<T, Refusal>;
+/// A handler, or the check whether the target of a write exists.
+pub type RouteFn<T> = Callback<Handler<T>, SysHandler<T>>;
+
+/// A function that gets either a [`Context`] or a [`SysContext`].
+#[derive(Clone, Copy, Debug)]
+pub enum Callback<C, S> {
+    Confined(C),
+    Sys(S),
+}
+
+impl RouteFn<bool> {
+    /// Whether policies must grant `update`, and not `create`.
+    pub fn exists(self, ctx: &mut SysContext<'_>, call: &Call) -> Result<bool, Refusal> {
+        match self {
+            Self::Confined(exists) => exists(&mut ctx.confined(), call),
+            Self::Sys(exists) => exists(ctx, call),
+        }
+    }
+}
+
+impl RouteFn<Reply> {
+    /// Evaluates the call in the context's transaction.
+    pub fn handle(self, ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
+        match self {
+            Self::Confined(handler) => match handler(&mut ctx.confined(), call) {
+                Ok(reply) if !stays_within(&reply, ctx.mount) => {
+                    Err(Refusal::Internal("the reply reaches outside its mount"))
+                }
+                result => result,
+            },
+            Self::Sys(handler) => handler(ctx, call),
+        }
+    }
+}
+
+/// The pipeline acts on a reply with the whole transaction.
+fn stays_within(reply: &Reply, mount: &MountEntry) -> bool {
+    let may_follow = match &reply.follow_up {
+        None | Some(FollowUp::Lease(_) | FollowUp::Share(_)) => true,
+        Some(FollowUp::Login(_)) => mount.is_auth(),
+        Some(FollowUp::Revoke(leases)) => leases.iter().all(|(of, _)| *of == mount.id),
+        Some(_) => false,
+    };
+    let has_token = reply.auth.is_some() || reply.wrap.is_some() || reply.wrapped_auth.is_some();
+    let has_lease = matches!(&reply.lease, Some(lease) if !lease.lease_id.is_empty());
+    may_follow && !has_token && !has_lease && reply.reads.iter().all(|read| read.place.is_none())
+}
