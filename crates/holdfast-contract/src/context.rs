@@ -14,6 +14,37 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 /// The context of one evaluation, confined to one mount. It dereferences to [`MountScope`].
+///
+/// An engine can use its own records:
+/// ```
+/// # use holdfast_contract::*;
+/// fn f(ctx: &mut Context) { ctx.txn.get(&ctx.root().with("a")); }
+/// ```
+/// It cannot name other records,
+/// ```compile_fail,E0308
+/// # use holdfast_contract::*;
+/// fn f(ctx: &mut Context) { ctx.txn.get(&mounts::prefix(ctx.namespace, mounts::SYSTEM)); }
+/// ```
+/// get the whole transaction, and with it keys,
+/// ```compile_fail,E0616
+/// # use holdfast_contract::*;
+/// fn f(ctx: &mut Context) { ctx.txn.txn.key_admin(); }
+/// ```
+/// read the caller's token,
+/// ```compile_fail,E0308
+/// # use holdfast_contract::*;
+/// fn f(ctx: &mut Context) { ctx.caller.unwrap().token.expose(&ctx.txn); }
+/// ```
+/// compute the HMAC of a token,
+/// ```compile_fail,E0308
+/// # use holdfast_contract::*;
+/// fn f(ctx: &mut Context) { ctx.txn.hmac(holdfast_barrier::HmacPurpose::TOKEN, &[]); }
+/// ```
+/// or change its namespace or mount.
+/// ```compile_fail,E0594
+/// # use holdfast_contract::*;
+/// fn f(ctx: &mut Context) { ctx.namespace = Namespace::root().id; }
+/// ```
 pub struct Context<'a> {
     /// The transaction for the mount's records.
     pub txn: MountTxn<'a>,

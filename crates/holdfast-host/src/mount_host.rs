@@ -28,7 +28,7 @@ impl MountHost<'_> {
 }
 
 fn require(is_allowed: bool) -> Result<(), Refusal> {
-    let refusal = Refusal::Internal("this kind of mount cannot use tokens or identities");
+    let refusal = Refusal::Internal("an engine reached outside its mount");
     is_allowed.then_some(()).ok_or(refusal)
 }
 

@@ -16,8 +16,12 @@ const LAYERS: [&str; 8] = [
 ];
 /// The client must not link RocksDB or openraft, although these crates are below it.
 const NOT_FOR_CLI: [&str; 2] = ["consensus", "store"];
-/// Tests and tools, with the crates that each can use. The chaos harness also reads the databases of stopped nodes.
-const TOOLS: [(&str, &str); 11] = [
+/// All that engines and auth methods can use. `contract` is their only way to stored state.
+const CONFINED: &str = "connectors contract hcl keys template totp types";
+/// Crates with a list of their own. The chaos harness also reads the databases of stopped nodes.
+const LISTED: [(&str, &str); 13] = [
+    ("auth", CONFINED),
+    ("engines", CONFINED),
     ("benches", "client proto tests"),
     (
         "chaos",
@@ -40,7 +44,7 @@ pub(super) fn check(manifest: &str) -> Vec<String> {
         return Vec::new();
     };
     let name = short(package.split('"').next().unwrap_or_default());
-    let allowed: Vec<&str> = match TOOLS.iter().find(|(tool, _)| *tool == name) {
+    let allowed: Vec<&str> = match LISTED.iter().find(|(listed, _)| *listed == name) {
         Some((_, allowed)) => allowed.split(' ').collect(),
         None => {
             let layers = LAYERS.iter().flat_map(|layer| layer.split(' '));
@@ -66,9 +70,12 @@ fn linked(manifest: &str) -> Vec<&str> {
     let mut is_listed = false;
     for line in manifest.lines() {
         if line.starts_with('[') {
-            is_listed = line.ends_with("dependencies]") && !line.contains("dev-dependencies");
-        } else if is_listed && line.starts_with("holdfast") {
-            linked.extend(line.split(['.', ' ', '=']).next().map(short));
+            is_listed = line.contains("dependencies") && !line.contains("dev-dependencies");
+        }
+        // Also finds a dependency that is renamed, or has a table of its own.
+        if is_listed && !line.starts_with('#') {
+            let mut words = line.split(['.', ' ', '=', '"', ']']);
+            linked.extend(words.find(|word| word.starts_with("holdfast")).map(short));
         }
     }
     linked
@@ -100,6 +107,11 @@ mod tests {
             ("holdfast-tests", "holdfast-client", true),
             ("holdfast-tests", "holdfast-store", false),
             ("holdfast-node", "holdfast-tests", false),
+            ("holdfast-engines", "holdfast-contract", true),
+            ("holdfast-engines", "holdfast-barrier", false),
+            ("holdfast-engines", "holdfast-access", false),
+            ("holdfast-auth", "[dependencies.holdfast-identity]", false),
+            ("holdfast-auth", "a.package = \"holdfast-lease\"", false),
             ("xtask", "holdfast-client", false),
             ("holdfast-attic", "holdfast-client", false),
         ] {

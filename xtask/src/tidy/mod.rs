@@ -46,6 +46,8 @@ const UNSAFE_HOMES: [&str; 3] = [
     "crates/holdfast-memory/",
     "chaos/shim/",
 ];
+/// The only places that can call `Txn::key_admin`, besides tests.
+const KEY_ADMINS: [&str; 2] = ["holdfast-barrier/src/", "holdfast-request/src/seal/"];
 /// The crates whose timers the simulator controls.
 const SIMULATED: &str =
     "access barrier consensus contract engines host identity lease machine request workload";
@@ -187,6 +189,10 @@ fn check_line(path: &str, line: &str, near: &[&str]) -> Option<&'static str> {
         return Some("includes a file from elsewhere; move the module, or make it a crate");
     }
     let is_test = path.starts_with("tests/") || path.contains("/tests/");
+    let is_key_admin = is_test || KEY_ADMINS.iter().any(|home| path.contains(home));
+    if has(&["key_admin"]) && !is_key_admin && !line.starts_with("///") {
+        return Some("only ceremonies and key rotation manage keys; move this to request/seal/");
+    }
     let is_simulated = path
         .strip_prefix("crates/holdfast-")
         .and_then(|rest| rest.split_once("/src/"))
@@ -227,6 +233,7 @@ mod tests {
             ("crates/holdfast-wire/a.rs", "//! A.\n#[serde(default)]\n"),
             ("crates/holdfast-cli/src/a.rs", "//! A.\nfs::write(a, b)\n"),
             ("crates/a/src/a.rs", "use std::fs;\n"),
+            ("crates/a/src/a.rs", "//! A.\ntxn.key_admin()\n"),
             ("crates/a/src/util.rs", "//! A.\n"),
             ("crates/a/src/a.rs", "//! A.\n#![expect(unsafe_code)]\n"),
             ("crates/a/src/a.rs", "//! A.\nfn a() {} // TODO: later\n"),

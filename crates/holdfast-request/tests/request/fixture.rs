@@ -37,6 +37,7 @@ impl Node {
                 &crate::doubles::external::ACCOUNTS,
                 &crate::auth::identity::DIRECTORY,
                 &crate::sys::background::FAULTY,
+                &crate::pipeline::confinement::ROGUE,
             ],
         ))
     }

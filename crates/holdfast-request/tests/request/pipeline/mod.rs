@@ -1,6 +1,7 @@
 //! What the pipeline guarantees for every request.
 
 mod authorization;
+pub(crate) mod confinement;
 pub(crate) mod consistency;
 mod crowds;
 mod full_disks;
