@@ -57,6 +57,19 @@ pub(crate) fn list_roles(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refus
     Reply::keys(names_below(ctx, &ctx.root().with("role"))?)
 }
 
+pub(crate) fn role_name(ctx: &Context<'_>, role: &str) -> MountName {
+    ctx.root().with("role").with(role)
+}
+
+pub(crate) fn role_exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
+    Ok(ctx.txn.contains(&role_name(ctx, call.param("name")))?)
+}
+
+pub(crate) fn delete_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    ctx.txn.delete(&role_name(ctx, call.param("name")))?;
+    Ok(Reply::none())
+}
+
 /// The display name of a token: the method's path and the user.
 pub(crate) fn display_name(ctx: &Context<'_>, user: &str) -> String {
     let path = ctx.mount.path.trim_start_matches("auth/");

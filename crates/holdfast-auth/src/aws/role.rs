@@ -4,12 +4,12 @@ use super::{arn, role_path, unused};
 use crate::fields::{
     CustomMetadata, LOGIN_FIELDS, flag, list, public, show_inert, update_settings,
 };
-use crate::requests::{list_roles, role_stored, texts};
+use crate::requests::{list_roles, role_name, role_stored, texts};
 use crate::short;
 use crate::written::Written;
 use holdfast_contract::{
-    Appended, Call, Context, Field, FieldKind, FormatGate, InertFields, Method, MountName, Refusal,
-    Reply, Route, Stored, TokenSettings, join,
+    Appended, Call, Context, Field, FieldKind, FormatGate, InertFields, Method, Refusal, Reply,
+    Route, Stored, TokenSettings, join,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -136,18 +136,12 @@ impl Role {
         }
         let mut role = self.clone();
         role.unique_ids.insert(principal.to_owned(), id.to_owned());
-        let name = stored_name(ctx, name);
-        Ok(ctx.txn.store(&name, &role)?)
+        Ok(ctx.txn.store(&role_name(ctx, name), &role)?)
     }
 }
 
-fn stored_name(ctx: &Context<'_>, role: &str) -> MountName {
-    ctx.root().with("role").with(role)
-}
-
 pub(super) fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Role>>, Refusal> {
-    let name = stored_name(ctx, name);
-    Ok(ctx.txn.load(&name)?)
+    Ok(ctx.txn.load(&role_name(ctx, name))?)
 }
 
 /// Gives an imported role its ID, and the unique IDs of its bound ARNs without wildcards.
@@ -173,13 +167,11 @@ pub(super) fn set_ids(
                 .insert(arn::without_path(bound, ":role/"), id);
         }
     }
-    let name = stored_name(ctx, name);
-    Ok(ctx.txn.store(&name, &role)?)
+    Ok(ctx.txn.store(&role_name(ctx, name), &role)?)
 }
 
 fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    let name = stored_name(ctx, call.param("role"));
-    Ok(ctx.txn.contains(&name)?)
+    Ok(ctx.txn.contains(&role_name(ctx, call.param("role")))?)
 }
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -230,13 +222,11 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     update_settings(&mut role.settings, &call.fields)?;
     role.written.update(ctx, &call.fields, &role.settings)?;
     role.alias_metadata.update(&call.fields)?;
-    let name = stored_name(ctx, name);
-    ctx.txn.store(&name, &role)?;
+    ctx.txn.store(&role_name(ctx, name), &role)?;
     Ok(role_stored(ctx, &role.settings))
 }
 
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = stored_name(ctx, call.param("role"));
-    ctx.txn.delete(&name)?;
+    ctx.txn.delete(&role_name(ctx, call.param("role")))?;
     Ok(Reply::none())
 }

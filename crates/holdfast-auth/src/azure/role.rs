@@ -5,12 +5,11 @@ use super::token::Identity;
 use crate::fields::{
     CustomMetadata, LOGIN_FIELDS, list, login_fields_with, public, update_settings,
 };
-use crate::requests::{list_roles, role_stored, texts};
+use crate::requests::{delete_role, list_roles, role_exists, role_name, role_stored, texts};
 use crate::short;
 use crate::written::Written;
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Method, MountName, Refusal, Reply, Route, Stored,
-    TokenSettings, join,
+    Call, Context, Field, FieldKind, Method, Refusal, Reply, Route, Stored, TokenSettings, join,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -59,11 +58,11 @@ pub(super) static ROUTES: &[Route] = &[
         &[
             Method::read(read),
             Method::write(write),
-            Method::delete(delete),
+            Method::delete(delete_role),
         ],
     )
     .merges()
-    .exists(exists),
+    .exists(role_exists),
 ];
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -146,18 +145,8 @@ impl Role {
     }
 }
 
-fn stored_name(ctx: &Context<'_>, role: &str) -> MountName {
-    ctx.root().with("role").with(role)
-}
-
 pub(super) fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Role>>, Refusal> {
-    let name = stored_name(ctx, name);
-    Ok(ctx.txn.load(&name)?)
-}
-
-fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    let name = stored_name(ctx, call.param("name"));
-    Ok(ctx.txn.contains(&name)?)
+    Ok(ctx.txn.load(&role_name(ctx, name))?)
 }
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -201,15 +190,8 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     role.alias_metadata.update(fields)?;
     role.written.keep_empty(fields, LISTS);
     role.written.update(ctx, fields, &role.settings)?;
-    let name = stored_name(ctx, name);
-    ctx.txn.store(&name, &role)?;
+    ctx.txn.store(&role_name(ctx, name), &role)?;
     let mut reply = role_stored(ctx, &role.settings);
     reply.warnings.extend(role.warning().map(str::to_owned));
     Ok(reply)
-}
-
-fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = stored_name(ctx, call.param("name"));
-    ctx.txn.delete(&name)?;
-    Ok(Reply::none())
 }

@@ -2,13 +2,13 @@
 
 use super::refused;
 use crate::fields::{CustomMetadata, LOGIN_FIELDS, flag, list, public, text, update_settings};
-use crate::requests::{list_roles, role_stored, texts};
+use crate::requests::{delete_role, list_roles, role_exists, role_name, role_stored, texts};
 use crate::short;
 use crate::written::Written;
 use holdfast_connectors::google::Account;
 use holdfast_contract::{
-    Call, Context, Field, FieldKind, Fields, Method, MountName, Refusal, Reply, Route, Stored,
-    TokenSettings, join,
+    Call, Context, Field, FieldKind, Fields, Method, Refusal, Reply, Route, Stored, TokenSettings,
+    join,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -85,11 +85,11 @@ pub(super) static ROUTES: &[Route] = &[
         &[
             Method::read(read),
             Method::write(write),
-            Method::delete(delete),
+            Method::delete(delete_role),
         ],
     )
     .merges()
-    .exists(exists),
+    .exists(role_exists),
     Route::new(
         "role/{name}/service-accounts",
         "Changes the service accounts of an `iam` role.",
@@ -235,13 +235,8 @@ impl Role {
     }
 }
 
-fn stored_name(ctx: &Context<'_>, role: &str) -> MountName {
-    ctx.root().with("role").with(role)
-}
-
 pub(super) fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Role>>, Refusal> {
-    let name = stored_name(ctx, name);
-    Ok(ctx.txn.load(&name)?)
+    Ok(ctx.txn.load(&role_name(ctx, name))?)
 }
 
 fn store(ctx: &mut Context<'_>, call: &Call, mut role: Role) -> Result<Reply, Refusal> {
@@ -260,8 +255,7 @@ fn store(ctx: &mut Context<'_>, call: &Call, mut role: Role) -> Result<Reply, Re
         names.dedup();
     }
     role.check()?;
-    let name = stored_name(ctx, call.param("name"));
-    ctx.txn.store(&name, &role)?;
+    ctx.txn.store(&role_name(ctx, call.param("name")), &role)?;
     // Vault answers 200 without data.
     let mut reply = role_stored(ctx, &role.settings);
     reply.status = Some(200);
@@ -274,11 +268,6 @@ fn store(ctx: &mut Context<'_>, call: &Call, mut role: Role) -> Result<Reply, Re
         );
     }
     Ok(reply)
-}
-
-fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    let name = stored_name(ctx, call.param("name"));
-    Ok(ctx.txn.contains(&name)?)
 }
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -429,10 +418,4 @@ fn edit_labels(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     role.labels.extend(labels(&call.fields, "add")?);
     role.labels.retain(|key, _| !removed.contains(key));
     store(ctx, call, role)
-}
-
-fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = stored_name(ctx, call.param("name"));
-    ctx.txn.delete(&name)?;
-    Ok(Reply::none())
 }

@@ -3,13 +3,13 @@
 use crate::fields::{
     CustomMetadata, LOGIN_FIELDS, flag, list, login_fields_with, public, text, update_settings,
 };
-use crate::requests::{list_roles, role_stored, texts};
+use crate::requests::{delete_role, list_roles, role_exists, role_name, role_stored, texts};
 use crate::short;
 use crate::written::Written;
 use holdfast_contract::pattern::matches;
 use holdfast_contract::{
-    Appended, Call, Context, Field, FieldKind, Fields, FormatGate, Method, MountName, MountTxn,
-    Object, Refusal, Reply, Route, Stored, TokenSettings, join,
+    Appended, Call, Context, Field, FieldKind, Fields, FormatGate, Method, MountTxn, Object,
+    Refusal, Reply, Route, Stored, TokenSettings, join,
 };
 use holdfast_types::parse_duration;
 use serde::{Deserialize, Serialize};
@@ -121,11 +121,11 @@ pub(super) static ROUTES: &[Route] = &[
         &[
             Method::read(read),
             Method::write(write),
-            Method::delete(delete),
+            Method::delete(delete_role),
         ],
     )
     .merges()
-    .exists(exists),
+    .exists(role_exists),
 ];
 
 /// How the result of a login at the provider reaches the client.
@@ -407,18 +407,8 @@ fn bounds(given: &Json) -> Result<Vec<Bound>, Refusal> {
     bounds.ok_or_else(|| Refusal::field("bound_claims", "values must be strings or lists of them"))
 }
 
-fn stored_name(ctx: &Context<'_>, role: &str) -> MountName {
-    ctx.root().with("role").with(role)
-}
-
 pub(super) fn load(ctx: &mut Context<'_>, role: &str) -> Result<Option<Arc<Role>>, Refusal> {
-    let name = stored_name(ctx, role);
-    Ok(ctx.txn.load(&name)?)
-}
-
-fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    let name = stored_name(ctx, call.param("name"));
-    Ok(ctx.txn.contains(&name)?)
+    Ok(ctx.txn.load(&role_name(ctx, role))?)
 }
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -434,19 +424,12 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     role.update(call)?;
     role.written.keep_empty(&call.fields, NULLABLE);
     role.written.update(ctx, &call.fields, &role.settings)?;
-    let stored = stored_name(ctx, name);
-    ctx.txn.store(&stored, &role)?;
+    ctx.txn.store(&role_name(ctx, name), &role)?;
     let reply = role_stored(ctx, &role.settings);
     if role.verbose {
         return Ok(reply.warn("verbose_oidc_logging has no effect: claims are never logged"));
     }
     Ok(reply)
-}
-
-fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = stored_name(ctx, call.param("name"));
-    ctx.txn.delete(&name)?;
-    Ok(Reply::none())
 }
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

@@ -8,7 +8,10 @@ mod annotations;
 use crate::fields::{
     CustomMetadata, LOGIN_FIELDS, flag, list, login_fields_with, public, text, update_settings,
 };
-use crate::requests::{display_name, list_roles, log_refused, pem_list, role_stored, texts};
+use crate::requests::{
+    delete_role, display_name, list_roles, log_refused, pem_list, role_exists, role_name,
+    role_stored, texts,
+};
 use crate::short;
 use crate::written::Written;
 use annotations::Annotations;
@@ -200,10 +203,6 @@ fn config_name(ctx: &Context<'_>) -> MountName {
     ctx.root().with("config")
 }
 
-fn role_name(ctx: &Context<'_>, role: &str) -> MountName {
-    ctx.root().with("role").with(role)
-}
-
 fn read_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let name = config_name(ctx);
     let config = ctx.txn.load::<Config>(&name)?.ok_or(Refusal::NotFound)?;
@@ -259,14 +258,8 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(Reply::none())
 }
 
-fn role_exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    let name = role_name(ctx, call.param("name"));
-    Ok(ctx.txn.contains(&name)?)
-}
-
 fn load_role(ctx: &mut Context<'_>, role: &str) -> Result<Option<Arc<Role>>, Refusal> {
-    let name = role_name(ctx, role);
-    Ok(ctx.txn.load(&name)?)
+    Ok(ctx.txn.load(&role_name(ctx, role))?)
 }
 
 fn read_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -340,20 +333,13 @@ fn write_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         let text = "\"bound_service_account_namespaces\" can not be empty if \"bound_service_account_namespace_selector\" is not set";
         return Err(Refusal::Invalid(text.to_owned()));
     }
-    let stored = role_name(ctx, name);
-    ctx.txn.store(&stored, &role)?;
+    ctx.txn.store(&role_name(ctx, name), &role)?;
     let reply = role_stored(ctx, &role.settings);
     if role.audience.is_empty() {
         let text = "the role does not have an audience, so it also accepts tokens that are meant for other services";
         return Ok(reply.warn(text));
     }
     Ok(reply)
-}
-
-fn delete_role(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = role_name(ctx, call.param("name"));
-    ctx.txn.delete(&name)?;
-    Ok(Reply::none())
 }
 
 /// Asks the API server whose token this is.
