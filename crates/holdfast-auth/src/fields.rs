@@ -1,5 +1,6 @@
 //! Fields that the users and roles of several auth methods share.
 
+pub(crate) use holdfast_contract::fields::{flag, list, public, text};
 use holdfast_contract::{
     Field, FieldKind, Fields, InertFields, Object, Refusal, Support, TOKEN_FIELDS, TokenSettings,
     join,
@@ -40,23 +41,6 @@ pub(crate) const ROTATION_FIELDS: [Field; 5] = [
         NO_ROTATION,
     ),
 ];
-
-/// A field whose value is not secret.
-pub(crate) const fn public(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
-    Field::new(name, kind, help).public()
-}
-
-pub(crate) const fn text(name: &'static str, help: &'static str) -> Field {
-    public(name, FieldKind::Text, help)
-}
-
-pub(crate) const fn list(name: &'static str, help: &'static str) -> Field {
-    public(name, FieldKind::TextList, help)
-}
-
-pub(crate) const fn flag(name: &'static str, help: &'static str) -> Field {
-    public(name, FieldKind::Boolean, help)
-}
 
 /// One of [`LOGIN_FIELDS`].
 pub(crate) const fn token_field(name: &str) -> Field {

@@ -11,6 +11,7 @@ mod context;
 mod decode;
 mod events;
 mod field;
+pub mod fields;
 mod handler;
 mod host;
 mod identity;

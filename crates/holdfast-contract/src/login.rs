@@ -3,6 +3,7 @@
 use crate::call::Fields;
 use crate::context::Object;
 use crate::field::{Field, FieldKind};
+use crate::fields::public;
 use crate::refusal::Refusal;
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_types::{Class, MountId, NamespaceId};
@@ -245,49 +246,45 @@ impl TokenType {
 /// Maximum number of entries in each of `token_bound_cidrs` and `token_policies`.
 const LIST_MAX: usize = 4096;
 
-const fn field(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
-    Field::new(name, kind, help).public()
-}
-
 /// The fields that [`TokenSettings::update`] reads.
 pub const TOKEN_FIELDS: [Field; 9] = [
     TOKEN_POLICIES,
-    field("token_ttl", FieldKind::Duration, "TTL of issued tokens.").formerly(&["ttl"]),
-    field(
+    public("token_ttl", FieldKind::Duration, "TTL of issued tokens.").formerly(&["ttl"]),
+    public(
         "token_max_ttl",
         FieldKind::Duration,
         "Maximum TTL of issued tokens, including renewals.",
     )
     .formerly(&["max_ttl"]),
-    field(
+    public(
         "token_explicit_max_ttl",
         FieldKind::Duration,
         "Hard limit on the TTL of issued tokens. Later changes of the settings do not extend it.",
     )
     .formerly(&["explicit_max_ttl"]),
-    field(
+    public(
         "token_period",
         FieldKind::Duration,
         "Makes issued tokens periodic: each renewal resets their TTL to this value.",
     )
     .formerly(&["period"]),
-    field(
+    public(
         "token_num_uses",
         FieldKind::Integer,
         "Number of times that an issued token can be used; 0 means unlimited.",
     ),
-    field(
+    public(
         "token_no_default_policy",
         FieldKind::Boolean,
         "Do not add the policy `default` to issued tokens.",
     ),
-    field(
+    public(
         "token_bound_cidrs",
         FieldKind::TextList,
         "CIDR blocks from which clients may log in and use the token.",
     )
     .formerly(&["bound_cidrs"]),
-    field(
+    public(
         "token_type",
         FieldKind::Text,
         "Type of issued tokens: `default` (as the mount says), `service` or `batch`.",
@@ -296,7 +293,7 @@ pub const TOKEN_FIELDS: [Field; 9] = [
 ];
 
 /// The field with the policies, for routes that change only these.
-pub const TOKEN_POLICIES: Field = field(
+pub const TOKEN_POLICIES: Field = public(
     "token_policies",
     FieldKind::NameList,
     "Policies of issued tokens.",

@@ -3,6 +3,7 @@
 use crate::store::{Record, Store, Subject, new_id};
 use holdfast_access::PolicyName;
 use holdfast_barrier::{FormatGate, ScanGuard, Txn};
+pub(crate) use holdfast_contract::fields::public;
 use holdfast_contract::{
     Call, Field, FieldKind, InertFields, MountEntry, Object, Refusal, Reply, SysContext, mounts,
     normal_name,
@@ -21,10 +22,6 @@ const METADATA_MAX: usize = 64;
 const METADATA_KEY_BYTES_MAX: usize = 128;
 /// Maximum size of a metadata value of an entity, group or alias in bytes.
 const METADATA_VALUE_BYTES_MAX: usize = 512;
-
-pub(crate) const fn public(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
-    Field::new(name, kind, help).public()
-}
 
 pub(crate) const ID: Field = public("id", FieldKind::Text, "The ID.").in_path();
 pub(crate) const NAME: Field = public("name", FieldKind::Name, "The name.").in_path();

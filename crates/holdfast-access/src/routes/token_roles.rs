@@ -4,6 +4,7 @@ use super::token_create;
 use crate::policy::PolicyName;
 use crate::token::TokenRecord;
 use holdfast_barrier::{Appended, FormatGate, Name, ScanGuard, Stored, Txn};
+use holdfast_contract::fields::public;
 use holdfast_contract::{
     Call, Field, FieldKind, Fields, Object, Refusal, Reply, Route, SysContext, SysMethod,
     TOKEN_FIELDS, TOKEN_POLICIES, TokenSettings, TokenType, join, mounts, pattern, shown_networks,
@@ -18,10 +19,6 @@ use std::sync::Arc;
 const LIST_MAX: usize = 4096;
 /// Maximum length of a token role's name or `path_suffix` in bytes.
 const NAME_BYTES_MAX: usize = 512;
-
-const fn public(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
-    Field::new(name, kind, help).public()
-}
 
 pub(super) const ROLE: Field = public("role", FieldKind::Name, "Name of the token role.").in_path();
 

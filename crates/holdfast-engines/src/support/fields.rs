@@ -1,52 +1,11 @@
 //! Declarations of fields. [`super::input`] reads their values.
 
+pub use holdfast_contract::fields::{
+    duration, flag, in_path, list, map, number, public, secret, statements, text,
+};
 use holdfast_contract::{Field, FieldKind, InertFields, Object, Refusal, Reply};
 use serde::Serialize;
 use serde_json::Value as Json;
-
-/// A field whose value may appear in audit records. The functions below are short forms of it.
-pub const fn public(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
-    Field::new(name, kind, help).public()
-}
-
-pub const fn text(name: &'static str, help: &'static str) -> Field {
-    public(name, FieldKind::Text, help)
-}
-
-pub const fn flag(name: &'static str, help: &'static str) -> Field {
-    public(name, FieldKind::Boolean, help)
-}
-
-pub const fn number(name: &'static str, help: &'static str) -> Field {
-    public(name, FieldKind::Integer, help)
-}
-
-pub(crate) const fn duration(name: &'static str, help: &'static str) -> Field {
-    public(name, FieldKind::Duration, help)
-}
-
-pub const fn list(name: &'static str, help: &'static str) -> Field {
-    public(name, FieldKind::TextList, help)
-}
-
-pub const fn map(name: &'static str, help: &'static str) -> Field {
-    public(name, FieldKind::TextMap, help)
-}
-
-/// A string that audit records show only as a keyed hash.
-pub const fn secret(name: &'static str, help: &'static str) -> Field {
-    Field::new(name, FieldKind::Text, help)
-}
-
-/// Like [`secret`], for a list of database statements.
-pub(crate) const fn statements(name: &'static str, help: &'static str) -> Field {
-    Field::new(name, FieldKind::StatementList, help)
-}
-
-/// Name of a role, issuer or key.
-pub const fn in_path(name: &'static str, help: &'static str) -> Field {
-    text(name, help).in_path()
-}
 
 /// The path parameter of all routes with a role.
 pub(crate) const ROLE: Field = in_path("name", "Name of the role.");

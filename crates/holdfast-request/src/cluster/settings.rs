@@ -9,6 +9,7 @@ use super::members::check_tls_names;
 use crate::base::{Base, create_update};
 use holdfast_barrier::{FormatGate, HmacPurpose, Name, Stored, Txn, TxnError};
 use holdfast_connectors::outbound::Network;
+use holdfast_contract::fields::public;
 use holdfast_contract::{
     Call, Field, FieldKind, Fields, Guard, Refusal, Reply, Route, SysContext, SysMethod, mounts,
 };
@@ -23,11 +24,7 @@ const REGION_BYTES_MAX: usize = 255;
 /// Maximum length in characters of a cluster's display name.
 const DISPLAY_NAME_CHARS_MAX: usize = 63;
 
-const fn field(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
-    Field::new(name, kind, help).public()
-}
-
-pub(crate) const DISPLAY_NAME: Field = field(
+pub(crate) const DISPLAY_NAME: Field = public(
     "display_name",
     FieldKind::Text,
     "Name by which key holders and operators recognize the cluster. Anyone can read it.",
@@ -38,18 +35,18 @@ pub(crate) static ROUTES: &[Route] = &[Route::new(
     "Reads and changes the settings that all nodes apply without a restart. Omitted fields keep their values.",
     &[
         DISPLAY_NAME,
-        field("tls_names", FieldKind::TextList, "Further DNS names and IP addresses in every node's certificate."),
-        field("x_forwarded_for_authorized_addrs", FieldKind::TextList, "Addresses or CIDR blocks of the proxies whose `X-Forwarded-For` names the client."),
-        field("x_forwarded_for_hop_skips", FieldKind::Integer, "Number of entries at the end of `X-Forwarded-For` that are further proxies."),
-        field("x_forwarded_for_reject_not_authorized", FieldKind::Boolean, "Reject `X-Forwarded-For` from other addresses."),
-        field("x_forwarded_for_reject_not_present", FieldKind::Boolean, "Reject requests without `X-Forwarded-For`, except health checks."),
-        field("proxy_protocol_authorized_addrs", FieldKind::TextList, "Addresses or CIDR blocks of the proxies whose PROXY header names the client."),
-        field("proxy_protocol_behavior", FieldKind::Text, "`allow_authorized`, or `deny_unauthorized` to close connections from other addresses."),
-        field("read_leases", FieldKind::Boolean, "Answer linearizable reads locally, under read leases."),
-        field("read_lease_holders", FieldKind::IntegerList, "IDs of the nodes that hold read leases. Without IDs and regions, all do."),
-        field("read_lease_regions", FieldKind::TextList, "Regions whose nodes hold read leases."),
-        field(create_update::SETTING, FieldKind::Boolean, "Require the same one of `create` and `update` as Vault. `sys/migration` lists the policies that turning it on affects."),
-        field("unset", FieldKind::TextList, "Names of settings to remove, so that each node's configuration file decides."),
+        public("tls_names", FieldKind::TextList, "Further DNS names and IP addresses in every node's certificate."),
+        public("x_forwarded_for_authorized_addrs", FieldKind::TextList, "Addresses or CIDR blocks of the proxies whose `X-Forwarded-For` names the client."),
+        public("x_forwarded_for_hop_skips", FieldKind::Integer, "Number of entries at the end of `X-Forwarded-For` that are further proxies."),
+        public("x_forwarded_for_reject_not_authorized", FieldKind::Boolean, "Reject `X-Forwarded-For` from other addresses."),
+        public("x_forwarded_for_reject_not_present", FieldKind::Boolean, "Reject requests without `X-Forwarded-For`, except health checks."),
+        public("proxy_protocol_authorized_addrs", FieldKind::TextList, "Addresses or CIDR blocks of the proxies whose PROXY header names the client."),
+        public("proxy_protocol_behavior", FieldKind::Text, "`allow_authorized`, or `deny_unauthorized` to close connections from other addresses."),
+        public("read_leases", FieldKind::Boolean, "Answer linearizable reads locally, under read leases."),
+        public("read_lease_holders", FieldKind::IntegerList, "IDs of the nodes that hold read leases. Without IDs and regions, all do."),
+        public("read_lease_regions", FieldKind::TextList, "Regions whose nodes hold read leases."),
+        public(create_update::SETTING, FieldKind::Boolean, "Require the same one of `create` and `update` as Vault. `sys/migration` lists the policies that turning it on affects."),
+        public("unset", FieldKind::TextList, "Names of settings to remove, so that each node's configuration file decides."),
     ],
     &[SysMethod::read(read), SysMethod::write(write)],
 )

@@ -1,5 +1,6 @@
 //! The settings of a mount, in requests and responses.
 
+use holdfast_contract::fields::public;
 use holdfast_contract::{
     Field, FieldKind, Fields, LockoutSettings, MountEntry, MountTokenType, Refusal, Route, decode,
     join, mounts,
@@ -18,10 +19,6 @@ const NAMES_MAX: usize = 1024;
 /// but has no effect.
 const NAMES_BYTES_MAX: usize = 32 * 1024;
 
-const fn field(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
-    Field::new(name, kind, help).public()
-}
-
 const AUDIT_REQUEST: &str = "audit_non_hmac_request_keys";
 const AUDIT_RESPONSE: &str = "audit_non_hmac_response_keys";
 const REQUEST_HEADERS: &str = "passthrough_request_headers";
@@ -33,46 +30,46 @@ pub(super) const SETTINGS: [Field; OWN.len() + INERT.len()] = join(OWN, INERT);
 
 /// The settings that have members of their own in [`MountEntry`].
 const OWN: [Field; 12] = [
-    field(
+    public(
         "plugin_name",
         FieldKind::Text,
         "The type of a new mount, if `type` is `plugin` or empty.",
     ),
-    field(
+    public(
         "default_lease_ttl",
         FieldKind::Duration,
         "Default TTL of leases and tokens of the mount; 0 or `system` for the system's default.",
     )
     .zero_is("system"),
-    field(
+    public(
         "max_lease_ttl",
         FieldKind::Duration,
         "Maximum TTL of leases and tokens of the mount; 0 or `system` for the system's maximum.",
     )
     .zero_is("system"),
-    field("description", FieldKind::Text, "Description of the mount."),
-    field(
+    public("description", FieldKind::Text, "Description of the mount."),
+    public(
         "listing_visibility",
         FieldKind::Text,
         "`unauth` to show the mount to all tokens; otherwise only tokens with rights in the mount see it.",
     ).one_of(&["hidden", "unauth"]),
-    field(
+    public(
         "token_type",
         FieldKind::Text,
         "Type of issued tokens: `default-service`, `default-batch`, `service` or `batch`. Only for auth methods.",
     ).one_of(&["default-service", "default-batch", "service", "batch"]),
-    field(
+    public(
         "user_lockout_config",
         FieldKind::Object,
         "Lockout after failed logins: `lockout_threshold`, `lockout_duration`, `lockout_counter_reset_duration`, \
          `lockout_disable`. Only for auth methods.",
     ),
-    field(
+    public(
         AUDIT_REQUEST,
         FieldKind::TextList,
         "Request fields that audit devices log in plaintext instead of as an HMAC.",
     ),
-    field(
+    public(
         AUDIT_RESPONSE,
         FieldKind::TextList,
         "Response fields that audit devices log in plaintext instead of as an HMAC.",
@@ -89,7 +86,7 @@ const OWN: [Field; 12] = [
         "[]",
         "Built-in engines and methods set the headers that their protocols need.",
     ),
-    field(
+    public(
         MANAGED_KEYS,
         FieldKind::NameList,
         "Managed keys (in HSMs) that the mount may use. See `sys/managed-keys`.",
@@ -164,11 +161,11 @@ static LOCKOUT: Route = Route::new(
     "user_lockout_config",
     "",
     &[
-        field("lockout_threshold", FieldKind::Integer, ""),
-        field("lockout_duration", FieldKind::Duration, ""),
-        field("lockout_counter_reset_duration", FieldKind::Duration, "")
+        public("lockout_threshold", FieldKind::Integer, ""),
+        public("lockout_duration", FieldKind::Duration, ""),
+        public("lockout_counter_reset_duration", FieldKind::Duration, "")
             .formerly(&["lockout_counter_reset"]),
-        field("lockout_disable", FieldKind::Boolean, ""),
+        public("lockout_disable", FieldKind::Boolean, ""),
     ],
     &[],
 );

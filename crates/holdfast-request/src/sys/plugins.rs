@@ -1,6 +1,7 @@
 //! `sys/plugins`: the catalog of what is built in, and of external database plugins.
 
 use super::mounts::{OPENLDAP, PLUGIN_VERSION};
+use holdfast_contract::fields::public;
 use holdfast_contract::{
     Call, Class, Field, FieldKind, Guard, Refusal, Reply, Route, SysContext, SysMethod, mounts,
 };
@@ -13,12 +14,8 @@ use std::collections::BTreeSet;
 const DATABASE: &str = "database";
 const TYPES: [&str; 3] = ["auth", DATABASE, "secret"];
 
-const fn field(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
-    Field::new(name, kind, help).public()
-}
-
-const TYPE: Field = field("type", FieldKind::Text, "`auth`, `database` or `secret`.").in_path();
-const NAME: Field = field("name", FieldKind::Text, "Name of the plugin.").in_path();
+const TYPE: Field = public("type", FieldKind::Text, "`auth`, `database` or `secret`.").in_path();
+const NAME: Field = public("name", FieldKind::Text, "Name of the plugin.").in_path();
 const SCOPE: Field = Field::inert(
     "scope",
     FieldKind::Text,
@@ -31,17 +28,17 @@ const NO_CONTAINERS: &str =
 static REGISTRATION: [Field; 10] = [
     TYPE,
     NAME,
-    field(
+    public(
         "version",
         FieldKind::Text,
         "Semantic version. A registration without one gets the version that the plugin reports.",
     ),
-    field(
+    public(
         "command",
         FieldKind::Text,
         "Name of the file in `plugins.directory`. Without `args`, arguments can follow after spaces.",
     ),
-    field(
+    public(
         "sha256",
         FieldKind::Text,
         "SHA-256 checksum of the file, in hexadecimal.",
@@ -94,8 +91,8 @@ pub(crate) static ROUTES: &[Route] = &[
         "plugins/reload/backend",
         "Restarts an external plugin on all nodes. For built-in plugins and for mounts, only checks that they exist.",
         &[
-            field("plugin", FieldKind::Text, "Name of the plugin."),
-            field("mounts", FieldKind::TextList, "Paths of the mounts."),
+            public("plugin", FieldKind::Text, "Name of the plugin."),
+            public("mounts", FieldKind::TextList, "Paths of the mounts."),
             SCOPE,
         ],
         &[SysMethod::write(reload_backend)],

@@ -1,21 +1,18 @@
 //! `sys/cluster` and `sys/storage/raft`: the members of the cluster, and how new ones join.
 
 use crate::cluster::members;
+use holdfast_contract::fields::public;
 use holdfast_contract::{
     Call, Field, FieldKind, Guard, MembersAction, Method, NodeAction, Operation, Refusal, Reply,
     Route, SysContext, SysMethod,
 };
 use serde_json::json;
 
-const fn field(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
-    Field::new(name, kind, help).public()
-}
-
 const fn action(operation: Operation, action: MembersAction) -> Method {
     Method::node(operation, NodeAction::Members(action))
 }
 
-const SERVER: [Field; 1] = [field("server_id", FieldKind::Text, "Node ID.").required()];
+const SERVER: [Field; 1] = [public("server_id", FieldKind::Text, "Node ID.").required()];
 
 /// Routes that are answered by the node itself.
 pub(crate) static NODE_ROUTES: &[Route] = &[
@@ -24,24 +21,24 @@ pub(crate) static NODE_ROUTES: &[Route] = &[
         "Issues a node ID and a certificate in exchange for an invitation. Once the node runs, the same request with `node_id` adds it to the cluster.",
         &[
             Field::new("token", FieldKind::Text, "The invitation token from `sys/cluster/invite`."),
-            field(
+            public(
                 "certificate_request",
                 FieldKind::Text,
                 "CSR in PEM. Only its public key is used.",
             ),
-            field(
+            public(
                 "peer_address",
                 FieldKind::Text,
                 "Peer address of the node, as HOST:PORT.",
             ),
-            field("api_address", FieldKind::Text, "API address of the node, as `https://HOST:PORT`."),
-            field(
+            public("api_address", FieldKind::Text, "API address of the node, as `https://HOST:PORT`."),
+            public(
                 "node_id",
                 FieldKind::Integer,
                 "ID of the running node. It then becomes a member and gets a certificate for its address.",
             ),
-            field("region", FieldKind::Text, "Region of the node."),
-            field("zone", FieldKind::Text, "Zone of the node within the region."),
+            public("region", FieldKind::Text, "Region of the node."),
+            public("zone", FieldKind::Text, "Zone of the node within the region."),
         ],
         &[action(Operation::Write, MembersAction::Join)],
     )
@@ -101,22 +98,22 @@ pub(crate) static ROUTES: &[Route] = &[
         "cluster/invite",
         "Creates an invitation token with which one new node can join the cluster.",
         &[
-            field(
+            public(
                 "ttl",
                 FieldKind::Duration,
                 "TTL of the invitation; 1 hour by default.",
             ),
-            field(
+            public(
                 "standby",
                 FieldKind::Boolean,
                 "Join as a permanent non-voter, which replicates the log and serves reads. With `replaces`, the default is the role of that node.",
             ),
-            field(
+            public(
                 "replaces",
                 FieldKind::Integer,
                 "ID of a node to remove once the new node has caught up.",
             ),
-            field(
+            public(
                 "tls_names",
                 FieldKind::TextList,
                 "Further DNS names and IP addresses for the new node's certificate, such as a load balancer's.",
@@ -129,32 +126,32 @@ pub(crate) static ROUTES: &[Route] = &[
         "storage/raft/autopilot/configuration",
         "Configures autopilot, which promotes new nodes and removes dead ones.",
         &[
-            field(
+            public(
                 "cleanup_dead_servers",
                 FieldKind::Boolean,
                 "Remove dead nodes automatically.",
             ),
-            field(
+            public(
                 "dead_server_last_contact_threshold",
                 FieldKind::Duration,
                 "Time without contact after which a node is dead; 24 hours by default.",
             ),
-            field(
+            public(
                 "last_contact_threshold",
                 FieldKind::Duration,
                 "Time without contact with the leader after which a node is unhealthy.",
             ),
-            field(
+            public(
                 "max_trailing_logs",
                 FieldKind::Integer,
                 "Maximum number of log entries by which a healthy node may trail the leader.",
             ),
-            field(
+            public(
                 "min_quorum",
                 FieldKind::Integer,
                 "Minimum number of voters that autopilot keeps when it removes dead nodes; at least 3.",
             ),
-            field(
+            public(
                 "server_stabilization_time",
                 FieldKind::Duration,
                 "How long a new node must be healthy before autopilot promotes it to a voter; 3 seconds by default.",

@@ -2,6 +2,7 @@
 
 use holdfast_barrier::{Appended, FormatGate, Name, RestoreId, ScanGuard, Stored, Txn, TxnError};
 use holdfast_connectors::aws::{Key, s3::Bucket};
+use holdfast_contract::fields::public;
 use holdfast_contract::{
     Call, Field, FieldKind, Guard, Refusal, Reply, Route, SysContext, SysMethod,
 };
@@ -23,56 +24,52 @@ const RETAIN_MAX: i64 = 10_000;
 /// settings may be ten times as long.
 const TEXT_BYTES_MAX: usize = 200;
 
-const fn field(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
-    Field::new(name, kind, help).public()
-}
-
-pub(super) const NAME: Field = field("name", FieldKind::Text, "Name of the schedule.").in_path();
+pub(super) const NAME: Field = public("name", FieldKind::Text, "Name of the schedule.").in_path();
 const SETTINGS: [Field; 17] = [
     NAME,
-    field(
+    public(
         "interval",
         FieldKind::Duration,
         "Time between snapshots, at least a minute.",
     ),
-    field(
+    public(
         "retain",
         FieldKind::Integer,
         "Number of snapshots to keep; 1 by default.",
     ),
-    field(
+    public(
         "storage_type",
         FieldKind::Text,
         "`local` for the snapshot directory of the leader, or `aws-s3`.",
     )
     .one_of(&["local", "aws-s3"]),
-    field(
+    public(
         "path_prefix",
         FieldKind::Text,
         "Subdirectory of the node's snapshot directory, or key prefix in the bucket.",
     ),
-    field(
+    public(
         "file_prefix",
         FieldKind::Text,
         "File name prefix; `holdfast-` and the name of the schedule by default.",
     ),
-    field("aws_s3_bucket", FieldKind::Text, "Name of the bucket."),
-    field(
+    public("aws_s3_bucket", FieldKind::Text, "Name of the bucket."),
+    public(
         "aws_s3_region",
         FieldKind::Text,
         "Region of the bucket; `us-east-1` by default.",
     ),
-    field(
+    public(
         "aws_s3_endpoint",
         FieldKind::Text,
         "Endpoint URL of S3-compatible storage other than AWS.",
     ),
-    field(
+    public(
         "aws_s3_force_path_style",
         FieldKind::Boolean,
         "Use path-style URLs. They are always used with `aws_s3_endpoint`.",
     ),
-    field(
+    public(
         "aws_access_key_id",
         FieldKind::Text,
         "AWS access key ID. Without a key, the leader's AWS identity is used.",
@@ -87,22 +84,22 @@ const SETTINGS: [Field; 17] = [
         FieldKind::Text,
         "AWS session token of temporary credentials.",
     ),
-    field(
+    public(
         "aws_s3_server_side_encryption",
         FieldKind::Boolean,
         "Use server-side encryption with S3 managed keys (AES256).",
     ),
-    field(
+    public(
         "aws_s3_enable_kms",
         FieldKind::Boolean,
         "Use server-side encryption with a KMS key.",
     ),
-    field(
+    public(
         "aws_s3_kms_key",
         FieldKind::Text,
         "ID of the KMS key; the default key if empty.",
     ),
-    field(
+    public(
         "aws_s3_disable_tls",
         FieldKind::Boolean,
         "Not supported: use an endpoint with http:// on this host.",

@@ -4,6 +4,7 @@
 use crate::features::quotas::{self, Grouping, LeaseQuota, Quotas, RateQuota};
 use holdfast_access::tokens;
 use holdfast_barrier::{FormatGate, Txn, TxnError};
+use holdfast_contract::fields::public;
 use holdfast_contract::{
     Call, Field, FieldKind, MountEntry, Namespace, Refusal, Reply, Route, SysContext, SysMethod,
     mounts, namespaces, normal_name,
@@ -31,50 +32,46 @@ const VAULT_EXEMPT: [&str; 7] = [
     "sys/unseal",
 ];
 
-const fn field(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
-    Field::new(name, kind, help).public()
-}
-
-const NAME: Field = field("name", FieldKind::Text, "Name of the quota.").in_path();
-const INHERITABLE: Field = field(
+const NAME: Field = public("name", FieldKind::Text, "Name of the quota.").in_path();
+const INHERITABLE: Field = public(
     "inheritable",
     FieldKind::Boolean,
     "Apply a namespace quota to its descendants too. By default, only a global quota is inherited.",
 );
 const RATE: [Field; 10] = [
     NAME,
-    field(
+    public(
         "path",
         FieldKind::Text,
         "Scope of the quota: a namespace, a mount, a path in a mount, or this namespace if empty. A trailing `*` is a wildcard.",
     ),
-    field(
+    public(
         "rate",
         FieldKind::Any,
         "Maximum number of requests per client, node and interval.",
     ),
-    field(
+    public(
         "interval",
         FieldKind::Duration,
         "Interval to which the rate applies; 1 second by default.",
     ),
-    field(
+    public(
         "block_interval",
         FieldKind::Duration,
         "How long a client that exceeds the rate is blocked; until the interval ends by default.",
     ),
-    field(
+    public(
         "role",
         FieldKind::Text,
         "Limit only logins with this role. The path must be an auth method.",
     ),
     INHERITABLE,
-    field(
+    public(
         "group_by",
         FieldKind::Text,
         "How requests are grouped: by `ip` (default), `none` for one group, or `entity_then_ip` and `entity_then_none` by entity with a fallback for requests without one.",
     ).one_of(&["ip", "none", "entity_then_ip", "entity_then_none"]),
-    field(
+    public(
         "secondary_rate",
         FieldKind::Any,
         "If `group_by` begins with `entity`: the rate of requests without an entity; `rate` by default.",
@@ -88,17 +85,17 @@ const RATE: [Field; 10] = [
 ];
 const LEASES: [Field; 5] = [
     NAME,
-    field(
+    public(
         "path",
         FieldKind::Text,
         "Scope of the quota: the leases of a namespace, a secrets engine or a path in one, the tokens of an auth method, or the leases of this namespace if empty. A trailing `*` is a wildcard.",
     ),
-    field(
+    public(
         "role",
         FieldKind::Text,
         "Limit only tokens of logins with this role. The path must be an auth method.",
     ),
-    field(
+    public(
         "max_leases",
         FieldKind::Integer,
         "Maximum number of leases.",
@@ -106,22 +103,22 @@ const LEASES: [Field; 5] = [
     INHERITABLE,
 ];
 const CONFIG: [Field; 4] = [
-    field(
+    public(
         "rate_limit_exempt_paths",
         FieldKind::TextList,
         "Paths exempt from rate limit quotas, in addition to those that operators need in an emergency.",
     ),
-    field(
+    public(
         "absolute_rate_limit_exempt_paths",
         FieldKind::TextList,
         "More paths exempt from rate limit quotas. Both lists are relative to the root namespace.",
     ),
-    field(
+    public(
         "enable_rate_limit_response_headers",
         FieldKind::Boolean,
         "Add rate limit headers to all responses, not only to those of rejected requests.",
     ),
-    field(
+    public(
         "enable_rate_limit_audit_logging",
         FieldKind::Boolean,
         "Audit requests that exceed a rate limit.",

@@ -5,6 +5,7 @@ pub(crate) mod naming;
 pub(crate) mod relay;
 pub(crate) mod requests;
 
+use holdfast_contract::fields::secret;
 use holdfast_contract::{
     CeremonyAction, Effect, Field, FieldKind, Guard, Method, NodeAction, Operation, Route,
     SysMethod,
@@ -17,11 +18,7 @@ pub(crate) const OPEN_PATHS: [&str; 3] = [
     "sys/ceremonies/prove",
 ];
 
-const fn text(name: &'static str, help: &'static str) -> Field {
-    Field::new(name, FieldKind::Text, help)
-}
-
-const CHALLENGE: Field = text("challenge", "A challenge from any node.").public();
+const CHALLENGE: Field = secret("challenge", "A challenge from any node.").public();
 
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
@@ -36,8 +33,8 @@ pub(crate) static ROUTES: &[Route] = &[
         "Takes an encrypted request of a named key holder, and returns an encrypted reply.",
         &[
             CHALLENGE.required(),
-            text("recipient", "The holder's public key, `age1…`.").required(),
-            text("message", "The encrypted request in base64.").required(),
+            secret("recipient", "The holder's public key, `age1…`.").required(),
+            secret("message", "The encrypted request in base64.").required(),
         ],
         // Holders poll it. A share inside is audited at the route that counts it.
         &[Method {
@@ -51,10 +48,10 @@ pub(crate) static ROUTES: &[Route] = &[
         "Records that a key holder still has their share.",
         &[
             CHALLENGE,
-            text("set_id", "The ID of the share's set.").public(),
+            secret("set_id", "The ID of the share's set.").public(),
             Field::new("share", FieldKind::Integer, "The number of the share.").public(),
-            text("signature", "The signature of the share's custody key in base64."),
-            text("key", "The share itself in place of the other fields, if it has no custody key yet."),
+            secret("signature", "The signature of the share's custody key in base64."),
+            secret("key", "The share itself in place of the other fields, if it has no custody key yet."),
         ],
         &[Method::node(Operation::Write, NodeAction::Ceremony(CeremonyAction::Prove))],
     )
@@ -69,7 +66,7 @@ pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "ceremonies/holders",
         "Lists the key holders for one of them.",
-        &[text("key", "A key share, in place of a token with sudo.")],
+        &[secret("key", "A key share, in place of a token with sudo.")],
         &[SysMethod::query(custody::read)],
     )
     .guard(Guard::KeyHolder),
