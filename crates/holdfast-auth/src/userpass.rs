@@ -105,8 +105,7 @@ fn users(ctx: &Context<'_>) -> MountName {
 }
 
 fn load(ctx: &mut Context<'_>, username: &str) -> Result<Option<Arc<User>>, Refusal> {
-    let name = users(ctx).with(username);
-    Ok(ctx.txn.load(&name)?)
+    Ok(ctx.txn.load(&users(ctx).with(username))?)
 }
 
 fn store(ctx: &mut Context<'_>, call: &Call, user: &User) -> Result<Reply, Refusal> {
@@ -116,8 +115,7 @@ fn store(ctx: &mut Context<'_>, call: &Call, user: &User) -> Result<Reply, Refus
 }
 
 fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    let name = users(ctx).with(call.param("username"));
-    Ok(ctx.txn.contains(&name)?)
+    Ok(ctx.txn.contains(&users(ctx).with(call.param("username")))?)
 }
 
 fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
@@ -204,8 +202,7 @@ fn change_policies(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
 }
 
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = users(ctx).with(call.param("username"));
-    ctx.txn.delete(&name)?;
+    ctx.txn.delete(&users(ctx).with(call.param("username")))?;
     Ok(Reply::none())
 }
 

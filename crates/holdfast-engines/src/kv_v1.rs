@@ -127,8 +127,7 @@ fn stored(ctx: &mut Context<'_>) -> Result<Vec<StoredSecret>, Refusal> {
 }
 
 fn replacement(ctx: &mut Context<'_>, path: &str, _: u64) -> Result<Replacement, Refusal> {
-    let name = name(ctx.root(), path);
-    Ok(if ctx.txn.contains(&name)? {
+    Ok(if ctx.txn.contains(&name(ctx.root(), path))? {
         Replacement::Unknown
     } else {
         Replacement::Missing

@@ -82,8 +82,7 @@ pub(super) fn find(ctx: &mut Context<'_>, call: &Call) -> Result<Option<Arc<Role
 }
 
 pub(super) fn named(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Role>>, Refusal> {
-    let name = names(ctx).with(name);
-    let Some(id) = ctx.txn.load::<RoleId>(&name)? else {
+    let Some(id) = ctx.txn.load::<RoleId>(&names(ctx).with(name))? else {
         return Ok(None);
     };
     Ok(ctx.txn.load(&record_name(ctx.root(), &id.0))?)

@@ -139,8 +139,7 @@ fn remove(
         let path = format!("{FOLDER}/{role_key}/{accessor}");
         ctx.host().expire(&path, Some(secret_id.expires_ms), None)?;
     }
-    let name = names(ctx, role_key).with(accessor);
-    ctx.txn.delete(&name)
+    ctx.txn.delete(&names(ctx, role_key).with(accessor))
 }
 
 /// Destroys a secret ID for good: it stays invalid if an older snapshot is restored.
@@ -198,8 +197,7 @@ pub(super) fn take_uses(
                 updated_ms: ctx.stamp_ms(),
                 ..secret_id.clone()
             };
-            let name = names(ctx, role_key).with(accessor);
-            ctx.txn.store(&name, &used)
+            ctx.txn.store(&names(ctx, role_key).with(accessor), &used)
         }
     }
 }

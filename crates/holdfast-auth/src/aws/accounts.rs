@@ -76,8 +76,7 @@ pub(super) fn role_for(
 }
 
 fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    let name = stored_name(ctx, call);
-    Ok(ctx.txn.contains(&name)?)
+    Ok(ctx.txn.contains(&stored_name(ctx, call))?)
 }
 
 fn list(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
@@ -114,7 +113,6 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = stored_name(ctx, call);
-    ctx.txn.delete(&name)?;
+    ctx.txn.delete(&stored_name(ctx, call))?;
     Ok(Reply::none())
 }

@@ -194,8 +194,7 @@ impl Config {
 }
 
 fn exists(ctx: &mut Context<'_>, _: &Call) -> Result<bool, Refusal> {
-    let name = stored_name(ctx);
-    Ok(ctx.txn.contains(&name)?)
+    Ok(ctx.txn.contains(&stored_name(ctx))?)
 }
 
 fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
@@ -256,7 +255,6 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn delete(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let name = stored_name(ctx);
-    ctx.txn.delete(&name)?;
+    ctx.txn.delete(&stored_name(ctx))?;
     Ok(Reply::none())
 }

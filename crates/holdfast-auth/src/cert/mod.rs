@@ -172,8 +172,7 @@ fn names(ctx: &mut Context<'_>, directory: &str) -> Result<Vec<String>, Refusal>
 }
 
 fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Role>>, Refusal> {
-    let name = ctx.root().with("role").with(name);
-    Ok(ctx.txn.load(&name)?)
+    Ok(ctx.txn.load(&ctx.root().with("role").with(name))?)
 }
 
 fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
@@ -203,8 +202,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         name.clone_into(&mut role.display_name);
     }
     keep_defaults(ctx)?;
-    let name = ctx.root().with("role").with(name);
-    ctx.txn.store(&name, &role)?;
+    ctx.txn.store(&ctx.root().with("role").with(name), &role)?;
     let reply = role_stored(ctx, &role.settings);
     if role.settings.ttl_s > ctx.mount.default_ttl_s() {
         return Ok(reply.warn("token_ttl is greater than the mount's default_lease_ttl"));
@@ -251,8 +249,7 @@ fn store_crl(ctx: &mut Context<'_>, name: &str, crl: &Crl) -> Result<(), Refusal
         let text = format!("there are already {CRLS_MAX} revocation lists");
         return Err(Refusal::Invalid(text));
     }
-    let name = ctx.root().with("crl").with(name);
-    Ok(ctx.txn.store(&name, crl)?)
+    Ok(ctx.txn.store(&ctx.root().with("crl").with(name), crl)?)
 }
 
 fn parse_crl(pem: &str) -> Result<Crl, Refusal> {
@@ -295,8 +292,7 @@ fn delete_crl(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn config(ctx: &mut Context<'_>) -> Result<Config, Refusal> {
-    let name = ctx.root().with("config");
-    if let Some(known) = ctx.txn.load::<Config>(&name)? {
+    if let Some(known) = ctx.txn.load::<Config>(&ctx.root().with("config"))? {
         return Ok((*known).clone());
     }
     // A mount that has roles but no configuration is from an earlier release, whose aliases always
@@ -338,8 +334,7 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         config.no_alias_metadata = !enabled;
     }
     config.inert.update(CONFIG, &call.fields);
-    let name = ctx.root().with("config");
-    ctx.txn.store(&name, &config)?;
+    ctx.txn.store(&ctx.root().with("config"), &config)?;
     Ok(Reply::none())
 }
 

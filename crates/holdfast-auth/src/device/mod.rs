@@ -239,8 +239,7 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 fn config(ctx: &mut Context<'_>) -> Result<Config, Refusal> {
-    let name = ctx.root().with("config");
-    let known = ctx.txn.load::<Config>(&name)?;
+    let known = ctx.txn.load::<Config>(&ctx.root().with("config"))?;
     Ok(known.map_or_else(Config::default, |known| (*known).clone()))
 }
 
@@ -270,8 +269,7 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             config.tpm_authorities = crate::cert::parse_certificates("tpm_authorities", pem)?;
         }
     }
-    let name = ctx.root().with("config");
-    ctx.txn.store(&name, &config)?;
+    ctx.txn.store(&ctx.root().with("config"), &config)?;
     Ok(Reply::none())
 }
 

@@ -96,13 +96,11 @@ pub(super) fn take_key(ctx: &mut Context<'_>, key: &str, device: &str) -> Result
 }
 
 pub(super) fn load(ctx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Device>>, Refusal> {
-    let name = devices(ctx).with(name);
-    Ok(ctx.txn.load(&name)?)
+    Ok(ctx.txn.load(&devices(ctx).with(name))?)
 }
 
 pub(super) fn store(ctx: &mut Context<'_>, name: &str, device: &Device) -> Result<(), Refusal> {
-    let name = devices(ctx).with(name);
-    Ok(ctx.txn.store(&name, device)?)
+    Ok(ctx.txn.store(&devices(ctx).with(name), device)?)
 }
 
 /// What a restore of a snapshot must not bring back.

@@ -190,8 +190,7 @@ impl Config {
     }
 
     pub(super) fn store(&self, ctx: &mut Context<'_>) -> Result<(), Refusal> {
-        let name = ctx.root().with("config");
-        Ok(ctx.txn.store(&name, self)?)
+        Ok(ctx.txn.store(&ctx.root().with("config"), self)?)
     }
 
     /// The base URL of a service; empty for Google's.

@@ -55,8 +55,7 @@ impl Stored for Config {
 
 impl Config {
     pub(super) fn load(ctx: &mut Context<'_>) -> Result<Option<Arc<Self>>, Refusal> {
-        let name = ctx.root().with("config");
-        Ok(ctx.txn.load(&name)?)
+        Ok(ctx.txn.load(&ctx.root().with("config"))?)
     }
 
     pub(super) fn api(&self) -> Api {
@@ -140,8 +139,7 @@ pub(super) fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), R
     }
     let (_, call) = import::request(ctx, key, described::<Description>(data)?.fields)?;
     let config = updated(ctx, Config::default(), &call.fields)?;
-    let name = ctx.root().with("config");
-    Ok(ctx.txn.store(&name, &config)?)
+    Ok(ctx.txn.store(&ctx.root().with("config"), &config)?)
 }
 
 /// Asks for the organization's ID and stores it, if it is not known yet.
@@ -156,8 +154,7 @@ pub(super) fn with_id(ctx: &mut Context<'_>, config: Arc<Config>) -> Result<Arc<
         tracing::warn!(%why, "request to GitHub failed");
         Refusal::Upstream("unable to fetch the organization_id; set it in the config".to_owned())
     })?;
-    let name = ctx.root().with("config");
-    ctx.txn.store(&name, &config)?;
+    ctx.txn.store(&ctx.root().with("config"), &config)?;
     Ok(Arc::new(config))
 }
 
@@ -173,8 +170,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             ))
         })?;
     }
-    let name = ctx.root().with("config");
-    ctx.txn.store(&name, &config)?;
+    ctx.txn.store(&ctx.root().with("config"), &config)?;
     if config.organization_id == known.organization_id
         && !config
             .organization

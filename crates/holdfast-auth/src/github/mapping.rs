@@ -70,8 +70,7 @@ pub(super) fn policies(
         if key.is_empty() || key.len() > NAME_BYTES_MAX {
             continue;
         }
-        let name = ctx.root().with(map).with(key);
-        if let Some(mapping) = ctx.txn.load::<Mapping>(&name)? {
+        if let Some(mapping) = ctx.txn.load::<Mapping>(&ctx.root().with(map).with(key))? {
             policies.extend(mapping.policies.iter().cloned());
         }
     }
@@ -89,8 +88,7 @@ fn stored_name(ctx: &Context<'_>, call: &Call) -> MountName {
 }
 
 fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal> {
-    let name = stored_name(ctx, call);
-    Ok(ctx.txn.contains(&name)?)
+    Ok(ctx.txn.contains(&stored_name(ctx, call))?)
 }
 
 fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -105,8 +103,7 @@ fn read_all(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = stored_name(ctx, call);
-    let Some(mapping) = ctx.txn.load::<Mapping>(&name)? else {
+    let Some(mapping) = ctx.txn.load::<Mapping>(&stored_name(ctx, call))? else {
         // Vault answers 200 without data. The Terraform provider crashes on a 404.
         return Ok(Reply {
             status: Some(200),
@@ -133,13 +130,11 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         key: short("key", call.written_name("key"))?.to_owned(),
         value,
     };
-    let name = stored_name(ctx, call);
-    ctx.txn.store(&name, &mapping)?;
+    ctx.txn.store(&stored_name(ctx, call), &mapping)?;
     Ok(Reply::none())
 }
 
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let name = stored_name(ctx, call);
-    ctx.txn.delete(&name)?;
+    ctx.txn.delete(&stored_name(ctx, call))?;
     Ok(Reply::none())
 }

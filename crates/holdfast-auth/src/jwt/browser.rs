@@ -385,8 +385,7 @@ fn callback(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let claims = accepted(ctx, &granted, &config, &role, Some(&nonce))?;
     if direct {
         let claims = Json::Object(claims).to_string();
-        let name = attempt.record(ctx);
-        ctx.txn.store(&name, &Used { claims })?;
+        ctx.txn.store(&attempt.record(ctx), &Used { claims })?;
         return Ok(page("You are logged in. You can close this window.", ""));
     }
     finish(ctx, &attempt, &role, &claims)

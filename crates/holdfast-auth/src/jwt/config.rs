@@ -399,8 +399,7 @@ pub(super) fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), R
     let (provider, account) = ProviderConfig::parse(call.fields.json("provider_config"))?;
     let mut config = Config::of(&call, provider, None)?;
     config.gsuite_service_account = account;
-    let name = stored_name(ctx);
-    Ok(ctx.txn.store(&name, &config)?)
+    Ok(ctx.txn.store(&stored_name(ctx), &config)?)
 }
 
 fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {

@@ -245,8 +245,7 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         holdfast_keys::check_ca_pem(&config.ca_pem)
             .map_err(|why| Refusal::field("kubernetes_ca_cert", &why.to_string()))?;
     }
-    let name = config_name(ctx);
-    ctx.txn.store(&name, &config)?;
+    ctx.txn.store(&config_name(ctx), &config)?;
     if !config.ca_pem.is_empty() && !is_ca_pem(&config.ca_pem) {
         let text = "kubernetes_ca_cert contains no valid certificate: logins will fail. Check its line breaks.";
         return Ok(Reply::none().warn(text));
@@ -404,8 +403,7 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     };
     let role_name = short("role", given("role")?)?.to_owned();
     let token = given("jwt")?.trim().to_owned();
-    let name = config_name(ctx);
-    let config = ctx.txn.load::<Config>(&name)?;
+    let config = ctx.txn.load::<Config>(&config_name(ctx))?;
     let config = config
         .ok_or_else(|| Refusal::Invalid("could not load backend configuration".to_owned()))?;
     let role = load_role(ctx, &role_name)?;

@@ -113,8 +113,7 @@ impl Stored for Grant {
 }
 
 fn config(ctx: &mut Context<'_>) -> Result<Option<Arc<Config>>, Refusal> {
-    let name = ctx.root().with("config");
-    Ok(ctx.txn.load(&name)?)
+    Ok(ctx.txn.load(&ctx.root().with("config"))?)
 }
 
 fn read_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
@@ -125,8 +124,7 @@ fn read_config(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut config = Config::clone(&*config(ctx)?.unwrap_or_default());
     config.update(ctx, &call.fields)?;
-    let name = ctx.root().with("config");
-    ctx.txn.store(&name, &config)?;
+    ctx.txn.store(&ctx.root().with("config"), &config)?;
     let searches = config.has_account() || config.discoverdn || !config.upndomain.is_empty();
     if config.has_own_user_filter() && !searches {
         let text = "userfilter does not restrict logins without binddn and bindpass, discoverdn or upndomain";
@@ -144,8 +142,7 @@ fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
     if key == "config" {
         let mut imported = Arc::unwrap_or_clone(config(ctx)?.unwrap_or_default());
         imported.has_vault_names = true;
-        let name = ctx.root().with("config");
-        ctx.txn.store(&name, &imported)?;
+        ctx.txn.store(&ctx.root().with("config"), &imported)?;
     }
     Ok(())
 }
@@ -159,8 +156,7 @@ fn grant(ctx: &mut Context<'_>, class: &str, name: &str) -> Result<Option<Arc<Gr
     if name.is_empty() || name.len() > crate::NAME_BYTES_MAX {
         return Ok(None);
     }
-    let name = ctx.root().with(class).with(name);
-    Ok(ctx.txn.load(&name)?)
+    Ok(ctx.txn.load(&ctx.root().with(class).with(name))?)
 }
 
 /// The name in the path as it is stored.
@@ -206,15 +202,13 @@ fn write_grant(
         groups: sorted("groups")?,
     };
     check_policies("policies", &grant.policies)?;
-    let name = ctx.root().with(class).with(name);
-    ctx.txn.store(&name, &grant)?;
+    ctx.txn.store(&ctx.root().with(class).with(name), &grant)?;
     Ok(Reply::none())
 }
 
 fn delete(ctx: &mut Context<'_>, call: &Call, class: &str, param: &str) -> Result<Reply, Refusal> {
     let name = local_name(ctx, call, param)?;
-    let name = ctx.root().with(class).with(name);
-    ctx.txn.delete(&name)?;
+    ctx.txn.delete(&ctx.root().with(class).with(name))?;
     Ok(Reply::none())
 }
 

@@ -75,7 +75,6 @@ pub(super) fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refu
             }
         }
     };
-    let name = ctx.root().with("config");
-    ctx.txn.store(&name, &config)?;
+    ctx.txn.store(&ctx.root().with("config"), &config)?;
     Ok(reply)
 }

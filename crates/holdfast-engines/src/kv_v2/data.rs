@@ -215,8 +215,7 @@ fn add_version(
     let name = names::value(ctx, path, secret.current);
     object::write(&mut ctx.txn, &name, data)?;
     for number in dropped {
-        let name = names::value(ctx, path, number);
-        ctx.txn.delete_unread(&name)?;
+        ctx.txn.delete_unread(&names::value(ctx, path, number))?;
     }
     names::store(ctx, path, &secret)?;
     let added = secret

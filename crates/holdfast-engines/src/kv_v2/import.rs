@@ -149,8 +149,7 @@ fn range(key: &str) -> Result<(&str, RangeInclusive<u64>), Refusal> {
 
 /// The secret's own record, without one that is inherited.
 fn own(ctx: &mut Context<'_>, path: &str) -> Result<Option<Arc<SecretRecord>>, Refusal> {
-    let name = names::record(ctx, path);
-    Ok(ctx.txn.load(&name)?)
+    Ok(ctx.txn.load(&names::record(ctx, path))?)
 }
 
 fn has_value(secret: &SecretRecord, number: u64) -> bool {
@@ -194,8 +193,7 @@ fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
         .filter(|number| !has_value(&old, *number));
     let added: Vec<u64> = added.collect();
     for number in added.iter().rev().step_by(added.len() / CHECKED_MAX + 1) {
-        let name = names::value(ctx, path, *number);
-        if !ctx.txn.contains(&name)? {
+        if !ctx.txn.contains(&names::value(ctx, path, *number))? {
             let text = format!(
                 "the value of version {number} has not been imported; if the secret was deleted in Holdfast, write it once and run again with --overwrite"
             );
@@ -246,8 +244,7 @@ fn remove_values(ctx: &mut Context<'_>, key: &str) -> Result<(), Refusal> {
     let (path, numbers) = range(key)?;
     let path = &addressable(ctx, "metadata/", path)?;
     for number in numbers.clone() {
-        let name = names::value(ctx, path, number);
-        ctx.txn.delete(&name)?;
+        ctx.txn.delete(&names::value(ctx, path, number))?;
     }
     mark(ctx, path, numbers, true)
 }

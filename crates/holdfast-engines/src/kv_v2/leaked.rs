@@ -71,8 +71,7 @@ pub(super) fn replacement(
 
 /// An incident can have more versions than a read set holds. They change only with the secret's record.
 fn value(ctx: &mut Context<'_>, path: &str, number: u64) -> Result<Json, Refusal> {
-    let name = names::value(ctx, path, number);
-    let text = ctx.txn.peek(&name)?;
+    let text = ctx.txn.peek(&names::value(ctx, path, number))?;
     // The parser's error is discarded, because it may quote the secret.
     text.and_then(|text| serde_json::from_slice(&text).ok())
         .ok_or(Refusal::Internal("version of a secret has no value"))

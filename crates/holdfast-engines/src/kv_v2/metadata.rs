@@ -32,8 +32,7 @@ pub(super) fn show(ctx: &mut Context<'_>, path: &str) -> Result<Option<Json>, Re
     let Some(secret) = names::load(ctx, path)? else {
         return Ok(None);
     };
-    let name = names::last_read(ctx, path);
-    let last_read = ctx.txn.load::<LastRead>(&name)?;
+    let last_read = ctx.txn.load::<LastRead>(&names::last_read(ctx, path))?;
     let mut shown = response::metadata(&secret);
     // Up to five minutes old: the pipeline writes the times of many reads together.
     if let Some(last_read) = last_read {

@@ -42,8 +42,7 @@ pub fn last_read(ctx: &Context<'_>, path: &str) -> MountName {
 }
 
 pub fn load(ctx: &mut Context<'_>, path: &str) -> Result<Option<Arc<SecretRecord>>, Refusal> {
-    let name = record(ctx, path);
-    match ctx.txn.load(&name)? {
+    match ctx.txn.load(&record(ctx, path))? {
         None if inherited::find(ctx, path)?.is_some() => Ok(Some(Arc::new(inherited::record(ctx)))),
         secret => Ok(secret),
     }
@@ -51,8 +50,7 @@ pub fn load(ctx: &mut Context<'_>, path: &str) -> Result<Option<Arc<SecretRecord
 
 pub fn store(ctx: &mut Context<'_>, path: &str, secret: &SecretRecord) -> Result<(), Refusal> {
     inherited::adopt(ctx, path, secret)?;
-    let name = record(ctx, path);
-    Ok(ctx.txn.store(&name, secret)?)
+    Ok(ctx.txn.store(&record(ctx, path), secret)?)
 }
 
 /// Whether a write is an update, for the policy check.

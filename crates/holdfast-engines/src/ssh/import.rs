@@ -85,8 +85,7 @@ struct Password {
 }
 
 fn otp_state(ctx: &mut Context<'_>, hash: &str) -> Result<Option<Json>, Refusal> {
-    let name = unused(ctx, hash);
-    let found = ctx.txn.load::<Unused>(&name)?;
+    let found = ctx.txn.load::<Unused>(&unused(ctx, hash))?;
     Ok(found.map(|it| json!([it.user, it.ip, it.role, it.expires_ms])))
 }
 
@@ -111,11 +110,9 @@ fn put_otp(ctx: &mut Context<'_>, hash: &str, data: &Json) -> Result<(), Refusal
         expires_ms: given.expires_ms,
         after_restore: ctx.txn.restore_id(),
     };
-    let name = unused(ctx, hash);
-    Ok(ctx.txn.store(&name, &record)?)
+    Ok(ctx.txn.store(&unused(ctx, hash), &record)?)
 }
 
 fn remove_otp(ctx: &mut Context<'_>, hash: &str) -> Result<(), Refusal> {
-    let name = unused(ctx, hash);
-    Ok(ctx.txn.delete(&name)?)
+    Ok(ctx.txn.delete(&unused(ctx, hash))?)
 }

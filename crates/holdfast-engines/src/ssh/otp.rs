@@ -182,8 +182,7 @@ fn create(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         expires_ms: ctx.stamp_ms().saturating_add(valid_ms),
         after_restore: ctx.txn.restore_id(),
     };
-    let name = unused(ctx, &hash(&password));
-    ctx.txn.store(&name, &record)?;
+    ctx.txn.store(&unused(ctx, &hash(&password)), &record)?;
     let data = object::of([
         ("key", password.into()),
         ("key_type", "otp".into()),

@@ -103,8 +103,7 @@ fn unwrap(
     hash: Hash,
     wrapped: &[u8],
 ) -> Result<Zeroizing<Vec<u8>>, Refusal> {
-    let name = wrapping_name(ctx);
-    let own = ctx.txn.load::<Version>(&name)?;
+    let own = ctx.txn.load::<Version>(&wrapping_name(ctx))?;
     let wrong = || {
         Refusal::field(
             "ciphertext",

@@ -85,11 +85,12 @@ pub(super) fn account_id(
     directory: &str,
     thumbprint: &str,
 ) -> Result<String, Refusal> {
-    let name = imported_id(ctx, directory, thumbprint);
-    Ok(match ctx.txn.get(&name)? {
-        Some(id) => String::from_utf8_lossy(&id).into_owned(),
-        None => derived_id(directory, thumbprint),
-    })
+    Ok(
+        match ctx.txn.get(&imported_id(ctx, directory, thumbprint))? {
+            Some(id) => String::from_utf8_lossy(&id).into_owned(),
+            None => derived_id(directory, thumbprint),
+        },
+    )
 }
 
 pub(super) fn load(ctx: &mut Context<'_>, id: &str) -> Result<Option<Account>, Refusal> {
@@ -276,8 +277,7 @@ pub(super) fn new_eab(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
         directory: path.strip_suffix("/new-eab").unwrap_or(&path).to_owned(),
         created_ms: ctx.stamp_ms(),
     };
-    let name = records(ctx, "eab").with(&id);
-    ctx.txn.store(&name, &eab)?;
+    ctx.txn.store(&records(ctx, "eab").with(&id), &eab)?;
     Ok(Reply::json(json!({
         "id": id,
         "key": BASE64URL_NOPAD.encode(&eab.key),

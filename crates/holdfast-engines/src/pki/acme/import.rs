@@ -38,8 +38,7 @@ pub(in crate::pki) static IMPORTS: &[Import] = &[
 ];
 
 fn delete(ctx: &mut Context<'_>, kind: &str, id: &str) -> Result<(), Refusal> {
-    let name = records(ctx, kind).with(id);
-    Ok(ctx.txn.delete(&name)?)
+    Ok(ctx.txn.delete(&records(ctx, kind).with(id))?)
 }
 
 fn check_directory(path: &str) -> Result<(), Refusal> {
@@ -164,8 +163,7 @@ struct GivenEab {
 }
 
 fn eab_state(ctx: &mut Context<'_>, id: &str) -> Result<Option<Json>, Refusal> {
-    let name = records(ctx, "eab").with(id);
-    let eab = ctx.txn.load::<Eab>(&name)?;
+    let eab = ctx.txn.load::<Eab>(&records(ctx, "eab").with(id))?;
     Ok(eab.map(|eab| json!([eab.directory, eab.created_ms])))
 }
 

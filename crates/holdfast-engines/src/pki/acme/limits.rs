@@ -76,8 +76,7 @@ fn usage(ctx: &mut Context<'_>, account: &str) -> Result<Usage, Refusal> {
 }
 
 fn store_usage(ctx: &mut Context<'_>, account: &str, usage: &Usage) -> Result<(), Refusal> {
-    let name = records(ctx, "usage").with(account);
-    Ok(ctx.txn.store(&name, usage)?)
+    Ok(ctx.txn.store(&records(ctx, "usage").with(account), usage)?)
 }
 
 /// Changes a group of new accounts.
@@ -130,8 +129,7 @@ pub(super) fn delete_account(ctx: &mut Context<'_>, account: &str) -> Result<(),
         ctx.txn.delete(&name)?;
     }
     for kind in ["usage", "account"] {
-        let name = records(ctx, kind).with(account);
-        ctx.txn.delete(&name)?;
+        ctx.txn.delete(&records(ctx, kind).with(account))?;
     }
     Ok(())
 }
@@ -153,8 +151,7 @@ pub(super) fn add_order(
     let total = |usage: &Usage| usage.orders.iter().map(|(_, names)| names).sum::<usize>();
     while total(&usage) > max && usage.orders.len() > 1 {
         let (oldest, _) = usage.orders.remove(0);
-        let name = records(ctx, "order").with(oldest);
-        ctx.txn.delete(&name)?;
+        ctx.txn.delete(&records(ctx, "order").with(oldest))?;
     }
     store_usage(ctx, account, &usage)
 }

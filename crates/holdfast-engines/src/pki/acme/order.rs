@@ -176,8 +176,7 @@ impl Order {
 }
 
 pub(super) fn load(ctx: &mut Context<'_>, account: &Account, id: &str) -> Result<Order, Failure> {
-    let name = records(ctx, "order").with(id);
-    let order = ctx.txn.load::<Order>(&name)?;
+    let order = ctx.txn.load::<Order>(&records(ctx, "order").with(id))?;
     let own = order.filter(|order| order.account == account.id && order.expires_ms > ctx.now_ms());
     let missing = || Problem::new(404, "malformed", "the order does not exist or has expired");
     Ok((*own.ok_or_else(missing)?).clone())
