@@ -1,6 +1,6 @@
 //! The functions of a route, and what the reply of a confined one may ask for.
 
-use crate::{Call, Context, FollowUp, MountEntry, Refusal, Reply, SysContext};
+use crate::{Call, Context, FollowUp, Refusal, Reply, SecretRead, SysContext};
 
 /// A handler of an engine or auth method.
 pub type Handler<T = Reply> = fn(&mut Context<'_>, &Call) -> Result<T, Refusal>;
@@ -31,7 +31,7 @@ impl RouteFn<Reply> {
     pub fn handle(self, ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         match self {
             Self::Confined(handler) => match handler(&mut ctx.confined(), call) {
-                Ok(reply) if !stays_within(&reply, ctx.mount) => {
+                Ok(reply) if !stays_within(&reply, &ctx.confined()) => {
                     Err(Refusal::Internal("the reply reaches outside its mount"))
                 }
                 result => result,
@@ -42,14 +42,15 @@ impl RouteFn<Reply> {
 }
 
 /// The pipeline acts on a reply with the whole transaction.
-fn stays_within(reply: &Reply, mount: &MountEntry) -> bool {
+fn stays_within(reply: &Reply, ctx: &Context<'_>) -> bool {
     let may_follow = match &reply.follow_up {
         None | Some(FollowUp::Lease(_) | FollowUp::Share(_)) => true,
-        Some(FollowUp::Login(_)) => mount.is_auth(),
-        Some(FollowUp::Revoke(leases)) => leases.iter().all(|(of, _)| *of == mount.id),
+        Some(FollowUp::Login(_)) => ctx.mount.is_auth(),
+        Some(FollowUp::Revoke(leases)) => leases.iter().all(|(of, _)| *of == ctx.mount.id),
         Some(_) => false,
     };
     let has_token = reply.auth.is_some() || reply.wrap.is_some() || reply.wrapped_auth.is_some();
     let has_lease = matches!(&reply.lease, Some(lease) if !lease.lease_id.is_empty());
-    may_follow && !has_token && !has_lease && reply.reads.iter().all(|read| read.place.is_none())
+    let is_own = |read: &SecretRead| read.place.is_none() && ctx.txn.check(&read.time).is_ok();
+    may_follow && !has_token && !has_lease && reply.reads.iter().all(is_own)
 }

@@ -94,7 +94,7 @@ impl<'a> MountTxn<'a> {
     }
 
     /// A name can outlive its request. `sys/tools` runs transit's handlers, which must not see the records of `sys/`.
-    fn check(&self, name: &MountName) -> Result<(), TxnError> {
+    pub(crate) fn check(&self, name: &MountName) -> Result<(), TxnError> {
         let is_own = name.1 == self.mount && name.0.namespace() == self.namespace;
         if is_own && self.mount != mounts::SYSTEM {
             return Ok(());

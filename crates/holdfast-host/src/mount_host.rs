@@ -42,6 +42,9 @@ impl Host for MountHost<'_> {
     }
 
     fn expire(&mut self, path: &str, from: Option<u64>, to: Option<u64>) -> Result<(), TxnError> {
+        if self.0.mount.id == mounts::SYSTEM {
+            return Err(TxnError::Invariant("sys/tools has no records"));
+        }
         let id = format!("{}/{path}", self.0.mount.id);
         let records = Expiring::Records { id };
         reschedule(self.0.txn, self.0.namespace, from, to, &records)

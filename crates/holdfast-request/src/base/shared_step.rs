@@ -36,7 +36,7 @@ impl Base {
                 {
                     let mut ctx = self.context(txn, lookups, namespace, &entry);
                     warning = (step.run)(&mut ctx.confined(), &step.pending)?;
-                    txn.delete(&step.pending)?;
+                    ctx.confined().txn.delete(&step.pending)?;
                 }
                 Ok(())
             },
