@@ -76,6 +76,9 @@ impl Txn {
     /// # Errors
     /// When the transaction is too large, or the disk fails.
     pub fn create_namespace(&mut self, namespace: NamespaceId) -> Result<(), TxnError> {
+        if self.has_namespace(namespace)? {
+            return Err(TxnError::Invariant("it replaces the keys of a namespace"));
+        }
         let mut record = KeyRecord {
             name_key: [0; 32],
             seed: [0; 32],

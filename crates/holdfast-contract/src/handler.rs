@@ -29,15 +29,24 @@ impl RouteFn<bool> {
 impl RouteFn<Reply> {
     /// Evaluates the call in the context's transaction.
     pub fn handle(self, ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-        match self {
-            Self::Confined(handler) => match handler(&mut ctx.confined(), call) {
-                Ok(reply) if !stays_within(&reply, &ctx.confined()) => {
-                    Err(Refusal::Internal("the reply reaches outside its mount"))
-                }
-                result => result,
-            },
-            Self::Sys(handler) => handler(ctx, call),
+        let handler = match self {
+            Self::Confined(handler) => handler,
+            Self::Sys(handler) => return handler(ctx, call),
+        };
+        let ctx = &mut ctx.confined();
+        let result = handler(ctx, call);
+        let is_allowed = match &result {
+            Ok(reply) => stays_within(reply, ctx),
+            // The pipeline would count it against an entity of any namespace.
+            Err(refusal) => !matches!(refusal, Refusal::WrongCode { .. }),
+        };
+        if is_allowed {
+            return result;
         }
+        tracing::error!(kind = ctx.mount.kind, "handler is not confined");
+        Err(Refusal::Internal(
+            "a reply reaches outside its mount, or has a login that is not from an auth method",
+        ))
     }
 }
 
@@ -51,6 +60,9 @@ fn stays_within(reply: &Reply, ctx: &Context<'_>) -> bool {
     };
     let has_token = reply.auth.is_some() || reply.wrap.is_some() || reply.wrapped_auth.is_some();
     let has_lease = matches!(&reply.lease, Some(lease) if !lease.lease_id.is_empty());
-    let is_own = |read: &SecretRead| read.place.is_none() && ctx.txn.check(&read.time).is_ok();
+    let is_own = |read: &SecretRead| {
+        let names = ctx.txn.check(&read.secret).and(ctx.txn.check(&read.time));
+        read.place.is_none() && names.is_ok()
+    };
     may_follow && !has_token && !has_lease && reply.reads.iter().all(is_own)
 }

@@ -380,8 +380,11 @@ impl Kinds {
     #[must_use]
     pub fn new(kinds: Vec<&'static Kind>) -> Self {
         for kind in kinds.iter().filter(|kind| kind.is_privileged()) {
-            let is_allowed = kind.class == Class::Builtin && PRIVILEGED.contains(&kind.name);
-            assert!(is_allowed, "the kind {} must be confined", kind.name);
+            if kind.class != Class::Builtin || !PRIVILEGED.contains(&kind.name) {
+                // The server does not log the text of a panic.
+                tracing::error!(kind = kind.name, "only built-in kinds can use SysContext");
+                panic!("the kind {} must be confined", kind.name);
+            }
         }
         Self(kinds)
     }

@@ -48,6 +48,10 @@ const UNSAFE_HOMES: [&str; 3] = [
 ];
 /// The only places that can call `Txn::key_admin`, besides tests.
 const KEY_ADMINS: [&str; 2] = ["holdfast-barrier/src/", "holdfast-request/src/seal/"];
+const CONFINED: [&str; 2] = ["holdfast-engines/src/", "holdfast-auth/src/"];
+/// What their dependencies export for privileged code only.
+const PRIVILEGED: &str =
+    "SysContext SysMethod Asker set_blocked install_proxy enable_identity( seal::";
 /// The crates whose timers the simulator controls.
 const SIMULATED: &str =
     "access barrier consensus contract engines host identity lease machine request workload";
@@ -189,6 +193,10 @@ fn check_line(path: &str, line: &str, near: &[&str]) -> Option<&'static str> {
         return Some("includes a file from elsewhere; move the module, or make it a crate");
     }
     let is_test = path.starts_with("tests/") || path.contains("/tests/");
+    let is_confined = CONFINED.iter().any(|home| path.contains(home));
+    if is_confined && PRIVILEGED.split(' ').any(|name| line.contains(name)) {
+        return Some("engines and auth methods are confined; see \"Mounts\" in ARCHITECTURE.md");
+    }
     let is_key_admin = is_test || KEY_ADMINS.iter().any(|home| path.contains(home));
     if has(&["key_admin"]) && !is_key_admin && !line.starts_with("///") {
         return Some("only ceremonies and key rotation manage keys; move this to request/seal/");
@@ -234,6 +242,7 @@ mod tests {
             ("crates/holdfast-cli/src/a.rs", "//! A.\nfs::write(a, b)\n"),
             ("crates/a/src/a.rs", "use std::fs;\n"),
             ("crates/a/src/a.rs", "//! A.\ntxn.key_admin()\n"),
+            ("crates/holdfast-auth/src/a.rs", "//! A.\nAsker::process()"),
             ("crates/a/src/util.rs", "//! A.\n"),
             ("crates/a/src/a.rs", "//! A.\n#![expect(unsafe_code)]\n"),
             ("crates/a/src/a.rs", "//! A.\nfn a() {} // TODO: later\n"),

@@ -128,6 +128,7 @@ async fn old_keys_are_erased_when_no_record_uses_them() {
     change(&one, |txn| txn.create_namespace(TENANT).unwrap())
         .await
         .unwrap();
+    assert!(one.begin_local().unwrap().create_namespace(TENANT).is_err());
     let many: Vec<String> = (0..300).map(|at| format!("record {at}")).collect();
     let namespace = |segment: &str| match segment.ends_with('7') {
         true => TENANT,

@@ -24,6 +24,9 @@ fn leave(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         "token" => reply.auth = Some(AuthReply::default()),
         "lease" => reply.follow_up = Some(FollowUp::Revoke(vec![(mounts::TOKEN, "a".into())])),
         "approval" => reply.follow_up = Some(FollowUp::CarryOut(String::new().into())),
+        "mfa" => {
+            return Err(Refusal::WrongCode { entity: None });
+        }
         "accessor" => drop(ctx.host().token_key("a")?),
         "anchor" => ctx.host().create_user_anchor("a")?,
         "user" => ctx.host().revoke_user_tokens("a")?,
@@ -41,7 +44,7 @@ async fn engine_that_leaves_its_mount_is_refused() {
     cluster.post("one/name", json!({})).await;
     let node = &cluster.node;
     let token = cluster.token(node, json!({ "num_uses": 99 })).await;
-    let ways = "name credential discard login token lease approval accessor anchor user groups";
+    let ways = "name credential discard login token lease approval mfa accessor anchor user groups";
     for how in ways.split(' ') {
         let why = expect_refusal(node.write(&token, &format!("two/{how}"), json!({})).await);
         assert!(format!("{why:?}").contains("outside its"), "{how}: {why:?}");
