@@ -66,7 +66,7 @@ pub(crate) const fn of(refusal: &Refusal) -> Codes {
 
 const fn of_txn(why: &TxnError) -> Codes {
     match why {
-        TxnError::Sealed => BUSY,
+        TxnError::Sealed | TxnError::UnknownDate(_) => BUSY,
         // It was deleted while the request ran.
         TxnError::NoNamespace => codes(404, Code::NotFound),
         TxnError::NeedsUpgrade(_) => codes(400, Code::FailedPrecondition),

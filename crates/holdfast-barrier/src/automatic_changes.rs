@@ -62,7 +62,7 @@ pub struct SealReport {
     pub name: String,
     /// Kind of system.
     pub kind: String,
-    /// Milliseconds since the Unix epoch; `None` if the cluster does not have it.
+    /// Cluster time; `None` if the cluster does not have it.
     pub created_ms: Option<u64>,
     /// Whether it would unseal this node.
     pub state: SealState,
@@ -112,6 +112,11 @@ impl Prepared {
 }
 
 impl Barrier {
+    /// Without a transaction the change of the seals fails too, so 0 is never stored.
+    fn seal_stamp_ms(&self) -> u64 {
+        self.begin_local().map_or(0, |txn| txn.stamp_ms())
+    }
+
     /// Lets every system of this node encrypt a key for a new cluster.
     pub(crate) async fn prepare_seals(
         &self,
@@ -163,7 +168,7 @@ impl Barrier {
             .find(|provider| provider.name() == name)
             .ok_or(AutomaticSealError::NotConfigured)?;
         let prepared = self.prepare_seal(&**provider, cluster).await?;
-        let now_ms = self.environment().wall_ms();
+        let now_ms = self.seal_stamp_ms();
         self.change_seals(deadline, |config, root_key| {
             let entropy = &mut Entropy(self.environment());
             let seal = prepared.entry(config, root_key, now_ms, entropy);
@@ -217,7 +222,7 @@ impl Barrier {
             .and_then(|key| root_key(config, &old.name, &key))
             .map_err(failed)?;
         let prepared = self.prepare_seal(&**provider, config.cluster).await?;
-        let now_ms = self.environment().wall_ms().max(rekey_ms.unwrap_or(0) + 1);
+        let now_ms = self.seal_stamp_ms().max(rekey_ms.unwrap_or(0) + 1);
         let changed = self.change_seals(deadline, |config, root_key| {
             let entropy = &mut Entropy(self.environment());
             let new = prepared.entry(config, root_key, now_ms, entropy);

@@ -14,7 +14,7 @@ use crate::tally::{Tallies, Tally};
 use crate::transcript::Completed;
 use crate::txn::{Freshness, Txn};
 use crate::unseal::Attempt;
-use holdfast_machine::{Replica, StorageFault, SystemKey, Unavailable};
+use holdfast_machine::{Calendar, Replica, StorageFault, SystemKey, Unavailable};
 use parking_lot::{Mutex, RwLock};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -119,12 +119,13 @@ impl Barrier {
     /// When this node is sealed or its disk fails.
     pub fn begin_leased(&self) -> Result<Option<Txn>, BeginError> {
         // Why a node is sealed is left to `begin`.
-        if !self.replica.has_read_lease() || self.is_sealed() {
+        if !self.replica.has_read_lease() || self.is_sealed() || self.replica.time_lag_ms() > 0 {
             return Ok(None);
         }
         let mut txn = self.begin_local()?;
         let reads = Recorded::default();
-        // Beginning has compared this row with the keys.
+        // Beginning has read these rows.
+        reads.lock().add_key(&SystemKey::Calendar.to_bytes());
         reads.lock().add_key(&SystemKey::SealEpoch.to_bytes());
         txn.leased = Some(Arc::clone(&reads));
         let view = txn.view;
@@ -142,7 +143,7 @@ impl Barrier {
         }
         let linearizable = match freshness {
             Freshness::Linearizable => {
-                self.replica.read_index(deadline).await?;
+                self.read_index_with_time(deadline).await?;
                 true
             }
             Freshness::AtLeast(index) => {
@@ -150,8 +151,8 @@ impl Barrier {
                 false
             }
             Freshness::BoundedMs(limit) => {
-                if self.replica.staleness_ms().is_none_or(|age| age > limit) {
-                    self.replica.read_index(deadline).await?;
+                if self.age_ms().is_none_or(|age| age > limit) {
+                    self.read_index_with_time(deadline).await?;
                 }
                 false
             }
@@ -169,6 +170,10 @@ impl Barrier {
         self.begin_with_log(true)
     }
 
+    fn age_ms(&self) -> Option<u64> {
+        Some(self.replica.staleness_ms()?.max(self.replica.time_lag_ms()))
+    }
+
     fn begin_with_log(&self, linearizable: bool) -> Result<Txn, BeginError> {
         let mut begun = self.begin_here(linearizable);
         if let Ok(txn) = &mut begun {
@@ -180,11 +185,7 @@ impl Barrier {
     fn begin_here(&self, linearizable: bool) -> Result<Txn, BeginError> {
         for _ in 0..VIEWS_MAX {
             // Read before taking the view, so that the view is not older than reported.
-            let age_ms = if linearizable {
-                Some(0)
-            } else {
-                self.replica.staleness_ms()
-            };
+            let age_ms = if linearizable { Some(0) } else { self.age_ms() };
             let view = self.replica.view()?;
             let Some(keys) = self.open_keys() else {
                 return Err(self.why_sealed()?);
@@ -193,8 +194,15 @@ impl Barrier {
             // Compare with the view, so that every transaction at or after the index of a seal or rotation detects it.
             if written_at == keys.epoch_written_at {
                 keys.learn_restore(&*view)?;
-                let wall_ms = self.environment.wall_ms();
-                return Ok(Txn::new(view, keys, linearizable, age_ms, wall_ms));
+                let (wall_ms, calendar) = (self.environment.wall_ms(), Calendar::of(&*view)?);
+                return Ok(Txn::new(
+                    view,
+                    keys,
+                    linearizable,
+                    age_ms,
+                    wall_ms,
+                    calendar,
+                ));
             }
             // If another request has followed a newer view meanwhile, this takes a newer one too.
             self.follow(&*view)?;

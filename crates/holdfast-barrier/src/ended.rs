@@ -68,6 +68,9 @@ impl Txn {
         // An earlier call may have deleted the row as expired.
         self.system.retain(|write| write.key() != key.to_bytes());
         self.replace_system_row(key, value)?;
+        if self.unconfirmed_jump().is_some() {
+            return Ok(());
+        }
         // Hashes are random, so in the long run this examines all rows. Missing one now is harmless.
         let from = [key.to_bytes().as_slice(), &[0]].concat();
         let found = self

@@ -10,7 +10,7 @@ use crate::txn::{Txn, TxnError};
 use crate::wraps::Wraps;
 use holdfast_crypto::{Keyring, Share, ShareSet};
 use holdfast_machine::{
-    Command, Key, Outcome, ProposeError, Put, SystemKey, Transaction, Unavailable, Write,
+    Calendar, Command, Key, Outcome, ProposeError, Put, SystemKey, Transaction, Unavailable, Write,
 };
 use holdfast_memory::SecretKey;
 use holdfast_types::ClusterId;
@@ -208,7 +208,15 @@ impl Barrier {
             self.shared_environment(),
             epoch_written_at,
         );
-        let mut txn = Txn::new(view, std::sync::Arc::new(keys), true, Some(0), wall_ms);
+        // Only an initialized cluster can have an offset.
+        let mut txn = Txn::new(
+            view,
+            std::sync::Arc::new(keys),
+            true,
+            Some(0),
+            wall_ms,
+            Calendar::default(),
+        );
         // The cluster's clock may not run yet.
         txn.stamp_ahead_ms_max = u64::MAX;
         let [config_key, keyring_key] = rows;

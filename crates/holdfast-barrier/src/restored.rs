@@ -7,7 +7,8 @@
 //! Other credentials store a [`RestoreId`]. Their times do not tell whether they predate a restore, because clocks differ.
 
 use crate::open::OpenKeys;
-use crate::txn::{STAMP_AHEAD_MS_MAX, Txn};
+use crate::time::STAMP_AHEAD_MS_MAX;
+use crate::txn::Txn;
 use holdfast_machine::{StorageFault, SystemKey, View};
 use serde::{Deserialize, Serialize};
 

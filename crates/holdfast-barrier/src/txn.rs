@@ -13,11 +13,12 @@ use crate::rotate_records::place_of;
 use crate::scan_guard::ScanGuard;
 use crate::stored::{self, Stored};
 use crate::tally::Tally;
+use crate::time::STAMP_AHEAD_MS_MAX;
 use crate::unshared::OptionalRead;
 use holdfast_crypto::{AuditKey, Keyring, RecordContext};
 use holdfast_machine::{
-    ANY_INDEX, Delete, FormatGate, Key, Outcome, Put, Replica, Row, StorageFault, SystemKey,
-    Transaction, View, Write,
+    ANY_INDEX, Calendar, Delete, FormatGate, Key, Outcome, Put, Replica, Row, StorageFault,
+    SystemKey, Transaction, View, Write,
 };
 use holdfast_memory::SecretKey;
 use holdfast_types::limits::{
@@ -64,6 +65,11 @@ pub enum TxnError {
         "the setting \"{0}\" needs a newer data format: upgrade all nodes of the cluster, then try again"
     )]
     NeedsUpgrade(&'static str),
+    /// The cluster's date and the clocks differ by this many seconds.
+    #[error(
+        "the date is unknown: the cluster's differs from this node's clock by {0} s; try again in a minute, and if this lasts, run `holdfast operator check`"
+    )]
+    UnknownDate(u64),
     /// The transaction breaks an invariant: a fault of this software.
     #[error("the transaction was refused because {0}; please report this")]
     Invariant(&'static str),
@@ -144,6 +150,7 @@ pub struct Txn {
     /// How old the view was at most when it was taken, milliseconds, if the node could tell.
     age_ms: Option<u64>,
     pub(crate) wall_ms: u64,
+    pub(crate) calendar: Calendar,
     /// How far this node's clock may be ahead of the machine's in what is written, milliseconds.
     pub(crate) stamp_ahead_ms_max: u64,
     /// Counted when it commits.
@@ -157,8 +164,6 @@ const TXN_DATA_BYTES: usize = TXN_BYTES_MAX - TXN_BYTES_MAX / 8;
 /// Maximum number of bytes that a write may add without counting as growth of the stored data.
 /// Marking a version as deleted, for example, makes its record slightly larger.
 const GROWTH_BYTES_MAX: i64 = 1024;
-/// Maximum time in milliseconds by which a stored timestamp may be ahead of the cluster's clock.
-pub(crate) const STAMP_AHEAD_MS_MAX: u64 = 2_000;
 
 impl Txn {
     pub(crate) fn new(
@@ -167,6 +172,7 @@ impl Txn {
         linearizable: bool,
         age_ms: Option<u64>,
         wall_ms: u64,
+        calendar: Calendar,
     ) -> Self {
         Self {
             view,
@@ -185,6 +191,7 @@ impl Txn {
             marked_tokens: BTreeSet::new(),
             age_ms,
             wall_ms,
+            calendar,
             stamp_ahead_ms_max: STAMP_AHEAD_MS_MAX,
             tallies: Vec::new(),
             id: None,
@@ -235,45 +242,6 @@ impl Txn {
     /// When the disk fails.
     pub fn supports(&self, gate: FormatGate) -> Result<bool, TxnError> {
         Ok(gate.is_open_at(self.view.format()?))
-    }
-
-    /// The machine's clock, milliseconds since the Unix epoch. A read that calls this is local under a lease only while no
-    /// entry is pending; see [`Txn::has_passed`].
-    #[must_use]
-    pub fn now_ms(&self) -> u64 {
-        let now_ms = self.view.position().time_ms;
-        self.depends_on(|reads| reads.add_deadline(now_ms.saturating_add(1)));
-        now_ms
-    }
-
-    /// The time to write into what is made now: this node's clock, held to within two seconds after the machine's.
-    /// In the first transaction of a cluster, it can be any time later.
-    #[must_use]
-    pub fn stamp_ms(&self) -> u64 {
-        let stamp_ms = self.rough_stamp_ms();
-        // The view of a lease holder can be far behind its log, and its time with it.
-        let valid_until_ms = if stamp_ms < self.wall_ms {
-            self.view.position().time_ms
-        } else {
-            stamp_ms.saturating_add(self.stamp_ahead_ms_max)
-        };
-        self.depends_on(|reads| reads.add_deadline(valid_until_ms.saturating_add(1)));
-        stamp_ms
-    }
-
-    /// Like [`Txn::stamp_ms`], for a time that is not part of the response. Under a read lease it can be as old as the view.
-    #[must_use]
-    pub fn rough_stamp_ms(&self) -> u64 {
-        let now = self.view.position().time_ms;
-        self.wall_ms
-            .clamp(now, now.saturating_add(self.stamp_ahead_ms_max))
-    }
-
-    /// How far the cluster's clock in this view is behind this node's, milliseconds. It advances every second while the cluster
-    /// has a leader, so a large value means an old view.
-    #[must_use]
-    pub fn clock_lag_ms(&self) -> u64 {
-        self.wall_ms.saturating_sub(self.view.position().time_ms)
     }
 
     /// How many records are to be written.

@@ -1,8 +1,6 @@
-//! The time that the leader stamps on proposals.
+//! Compares this node's wall clock with its peers'.
 //!
 //! Invariants:
-//! - A stamp is never lower than an earlier one or an applied one.
-//! - Within one term, stamps advance at most ten times as fast as this process's monotonic clock.
 //! - A wall clock that jumped is not used until it was compared with answers that peers gave after the jump.
 //! - A leader whose wall clock is too far from the time on which a majority of the members agrees stamps nothing.
 
@@ -27,54 +25,10 @@ impl WallClock for SystemClock {
     }
 }
 
-/// How many times faster than real time the stamps may advance to catch up with the wall clock.
-const CATCH_UP_FACTOR: u64 = 10;
-
-/// Stamps proposals.
-#[derive(Debug, Default)]
-pub(crate) struct LeaderClock {
-    term: u64,
-    last: Option<Stamped>,
-}
-
 #[derive(Clone, Copy, Debug)]
 struct Stamped {
     ms: u64,
     at: Instant,
-}
-
-impl LeaderClock {
-    /// The next stamp. `wall_ms` is this node's clock and `term` the leader's term. `machine_ms` reads the state
-    /// machine's clock; it is called only for the first stamp of a term, which takes the wall clock as it is.
-    pub(crate) fn stamp(
-        &mut self,
-        term: u64,
-        wall_ms: u64,
-        now: Instant,
-        machine_ms: impl FnOnce() -> u64,
-    ) -> u64 {
-        let last = self.last.filter(|_| self.term == term);
-        let next = match last {
-            None => Stamped {
-                ms: wall_ms.max(machine_ms()),
-                at: now,
-            },
-            Some(last) => {
-                let elapsed = millis(now.saturating_duration_since(last.at));
-                let ceiling = last
-                    .ms
-                    .saturating_add(elapsed.saturating_mul(CATCH_UP_FACTOR));
-                Stamped {
-                    ms: wall_ms.min(ceiling).max(last.ms),
-                    // Within a millisecond the older instant is kept, so that short steps add up.
-                    at: if elapsed == 0 { last.at } else { now },
-                }
-            }
-        };
-        self.term = term;
-        self.last = Some(next);
-        next.ms
-    }
 }
 
 /// The last time that was found correct, extrapolated with the monotonic clock. It is stamped while the wall clock
@@ -145,6 +99,8 @@ impl TrustedTime {
 pub(crate) struct ClockCheck {
     /// This node's clock is too far from the time on which a majority agrees.
     pub(crate) is_wrong: bool,
+    /// By how many milliseconds it is ahead then; otherwise 0.
+    pub(crate) error_ms: i64,
     /// A majority agreed on the time at least once.
     had_majority: bool,
     /// When the first peer's clock was compared.
@@ -203,6 +159,7 @@ impl ClockCheck {
         let skew = skew_from_median(&skews, members, limit);
         let wrong_by = skew.filter(|skew| skew.abs() > limit);
         self.is_wrong = wrong_by.is_some();
+        self.error_ms = wrong_by.unwrap_or(0);
         self.first_at.get_or_insert(now);
         if skew.is_some() {
             self.had_majority = true;
@@ -369,44 +326,6 @@ mod tests {
             assert_eq!(update(400, &all), (wrong, 12_800_400), "unchanged");
             assert_eq!(update(500, &all[3..]).1, 12_800_500);
         }
-    }
-
-    #[test]
-    fn stamps_never_decrease() {
-        let mut clock = LeaderClock::default();
-        let start = Instant::now();
-        let later = |s| start + Duration::from_secs(s);
-        assert_eq!(clock.stamp(1, 100, start, || 500), 500);
-        assert_eq!(clock.stamp(1, 90, later(1), || 0), 500);
-        assert_eq!(clock.stamp(1, 700, later(2), || 0), 700);
-        assert_eq!(clock.stamp(2, 90, later(3), || 800), 800);
-    }
-
-    #[test]
-    fn stamps_follow_a_jump_at_limited_speed() {
-        let mut clock = LeaderClock::default();
-        let start = Instant::now();
-        clock.stamp(1, 1_000_000, start, || 0);
-        let mut last = 1_000_000;
-        for i in 1..=100 {
-            let now = start + Duration::from_millis(i * 10);
-            let stamp = clock.stamp(1, 31_536_000_000, now, || 0);
-            assert!(stamp >= last);
-            last = stamp;
-        }
-        assert_eq!(last, 1_000_000 + 1_000 * CATCH_UP_FACTOR);
-    }
-
-    #[test]
-    fn frequent_stamps_still_advance() {
-        let mut clock = LeaderClock::default();
-        let start = Instant::now();
-        let mut last = 0;
-        for i in 0..100_000u64 {
-            let now = start + Duration::from_micros(i * 10);
-            last = clock.stamp(1, 1_000 + i / 100, now, || 0);
-        }
-        assert_eq!(last, 1_999);
     }
 
     #[test]

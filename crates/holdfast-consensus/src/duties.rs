@@ -1,7 +1,9 @@
-//! Periodic work of the leader: tick the clock, set checkpoints, keep node records up to date, finish an interrupted
+//! Periodic work of the leader: tick the clock, correct its offset, set checkpoints, keep node records up to date, finish an interrupted
 //! membership change or recovery, raise the format of the state, and hand over to a voter that suits better
 //! (`leader_rank.rs`).
 
+use crate::clock::ClockCheck;
+use crate::cluster_time;
 use crate::format;
 use crate::inner::{Inner, Phase, leadership};
 use crate::leader_rank::{self, Outranked};
@@ -57,7 +59,11 @@ pub(crate) async fn run(inner: Arc<Inner>) {
         let Phase::Running(raft) = inner.phase.borrow().clone() else {
             continue;
         };
+        let needs_offset = cluster_time::observe(&inner);
         if leadership(&raft).leads && !inner.log.is_saving_vote() {
+            if needs_offset && let Err(error) = cluster_time::correct_offset(&inner, &raft).await {
+                tracing::error!(%error, "cannot correct the cluster's dates");
+            }
             lead(&inner, &raft, &mut last).await;
         } else {
             last.records = None;
@@ -82,6 +88,10 @@ async fn lead(inner: &Inner, raft: &Raft, last: &mut LastDone) {
         .records
         .is_none_or(|at| at.elapsed() >= RECORDS_INTERVAL)
     {
+        if inner.members().len() == 1 {
+            // No peer is left to confirm a step of the clock.
+            *inner.clock_check.lock() = ClockCheck::default();
+        }
         finish_change(inner, raft).await;
         records::update_all(inner, raft).await;
         recovery::give_votes(inner, raft).await;
@@ -90,7 +100,9 @@ async fn lead(inner: &Inner, raft: &Raft, last: &mut LastDone) {
         last.records = Some(Instant::now());
     }
     let now = Instant::now();
-    if now - last.tick >= TICK_INTERVAL && (inner.needs_tick)() {
+    let is_awaited = cluster_time::must_resume(inner)
+        || (cluster_time::reported_ms(inner) > 0 && cluster_time::lag_ms(inner) > 0);
+    if (is_awaited || now - last.tick >= TICK_INTERVAL) && (inner.needs_tick)() {
         last.tick = now;
         let tick = Command::Tick { proposed_at_ms: 0 };
         propose_here(inner, &tick, PROPOSE_WAIT).await;

@@ -2,7 +2,6 @@
 //! and state digests.
 
 use crate::clock::Reading;
-use crate::codec;
 use crate::copied_keys;
 use crate::format;
 use crate::inner::{Inner, Phase, Warning, leadership, metrics};
@@ -11,6 +10,7 @@ use crate::quarantine;
 use crate::records;
 use crate::recovery;
 use crate::status::leader_freshness;
+use crate::{cluster_time, codec};
 use holdfast_proto::peer::v1 as pb;
 use holdfast_types::StoreId;
 use openraft::async_runtime::watch::WatchReceiver as _;
@@ -118,6 +118,9 @@ pub(crate) async fn ping(inner: &Arc<Inner>, peer: u64, thorough: bool) -> bool 
     }
     if inner.is_known(peer) {
         format::check_joining(inner, pong.cluster_format);
+        if known_store.is_none_or(|known| known == store_id) {
+            cluster_time::adopt(inner, pong.cluster_ms, pong.leads, round_trip);
+        }
         if let Some(report) = &pong.promise {
             inner.link.durability.record(peer, store_id, report);
         }

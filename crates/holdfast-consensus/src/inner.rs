@@ -2,7 +2,8 @@
 
 use crate::applied::AppliedIndex;
 use crate::batcher::Batcher;
-use crate::clock::{ClockCheck, LeaderClock, WallClock};
+use crate::clock::{ClockCheck, WallClock};
+use crate::cluster_time::RunningClock;
 use crate::copied_keys::CopiedKeys;
 use crate::disk::{Disks, SpaceQuery};
 use crate::election::Patience;
@@ -88,7 +89,9 @@ pub(crate) struct Inner {
     pub(crate) peers: Arc<Peers>,
     /// Since when a peer has been too far away for the heartbeat interval.
     pub(crate) far_since: Mutex<Option<Instant>>,
-    pub(crate) leader_clock: Mutex<LeaderClock>,
+    pub(crate) running_clock: Mutex<RunningClock>,
+    /// The applied cluster time has counted the last shutdown or outage.
+    pub(crate) has_current_time: AtomicBool,
     /// Whether this node's clock is right, so that it may stamp proposals.
     pub(crate) clock_check: Mutex<ClockCheck>,
     /// Whether this node is unsealed, see [`holdfast_machine::Replica::set_unsealed`].
@@ -205,6 +208,21 @@ pub(crate) struct Leadership {
 impl Inner {
     pub(crate) fn node(&self) -> u64 {
         self.link.node
+    }
+
+    /// See [`crate::Consensus::clock_agrees`].
+    pub(crate) fn clock_agrees(&self) -> Option<bool> {
+        if self.members().len() == 1 {
+            return Some(true);
+        }
+        if self.warnings.lock().contains_key(&Warning::Clock) {
+            return Some(false);
+        }
+        let (check, wall_ms) = (*self.clock_check.lock(), self.clock.now_ms());
+        let trusted_ms = check
+            .trusted
+            .time_ms(Instant::now(), wall_ms, self.clock_skew_max);
+        (check.may_stamp(false) && trusted_ms == wall_ms).then_some(true)
     }
 
     /// The running Raft, or why there is none.

@@ -25,6 +25,7 @@ mod appender;
 mod applied;
 mod batcher;
 mod clock;
+mod cluster_time;
 mod codec;
 mod copied_keys;
 mod damage;

@@ -2,6 +2,7 @@
 //!
 //! Each proposal is a log entry of its own and has its own result. Retries are left to `propose.rs`.
 
+use crate::cluster_time;
 use crate::inner::{Inner, leader_after, leadership};
 use crate::link::LinkError;
 use crate::raft_types::{Answer, CommandBytes, Raft, TypeConfig};
@@ -178,13 +179,7 @@ fn stamp(inner: &Inner) -> Result<(Raft, u64), Attempt> {
     if !clock_check.may_stamp(now.sole_voter) {
         return Err(Attempt::Busy);
     }
-    let machine_ms = || inner.state.applied().position.time_ms;
-    let wall_ms = inner.clock.now_ms();
-    let wall_ms = clock_check
-        .trusted
-        .time_ms(Instant::now(), wall_ms, inner.clock_skew_max);
-    let mut clock = inner.leader_clock.lock();
-    let stamp = clock.stamp(now.term, wall_ms, Instant::now(), machine_ms);
+    let stamp = cluster_time::stamp(inner, &raft).ok_or(Attempt::Busy)?;
     Ok((raft, stamp))
 }
 

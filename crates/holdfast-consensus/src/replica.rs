@@ -8,15 +8,15 @@ use crate::member::{Member, MemberInfo};
 use crate::members::{self, MemberChange, MembersError};
 use crate::start::Consensus;
 use crate::timing::millis;
-use crate::{lease, propose, read_index, recovery, status, step_down};
+use crate::{cluster_time, lease, propose, read_index, recovery, status, step_down};
 use holdfast_machine::{
     AppliedLog, BoxFuture, Command, DigestChecks, DiskSpace, DiskTimes, KeyHash, MemberChangeError,
     Outcome, PeerHandler, Priority, ProposeError, ReadLeaseStatus, ReadSet, RecoveryPlan, Replica,
-    ReplicaStatus, Reservation, StorageFault, StoredBytes, Unavailable, View,
+    ReplicaStatus, Reservation, StorageFault, StoredBytes, Unavailable, View, WallReading,
 };
 use holdfast_proto::peer::v1 as pb;
 use holdfast_transport::Channel;
-use holdfast_types::NodeId;
+use holdfast_types::{Date, NodeId};
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -51,18 +51,7 @@ impl Consensus {
     /// Whether this node's wall clock agrees with its peers'; `None` if they were not compared since the start or a jump.
     #[must_use]
     pub fn clock_agrees(&self) -> Option<bool> {
-        let inner = &self.inner;
-        if inner.members().len() == 1 {
-            return Some(true);
-        }
-        if inner.warnings.lock().contains_key(&Warning::Clock) {
-            return Some(false);
-        }
-        let (check, wall_ms) = (*inner.clock_check.lock(), inner.clock.now_ms());
-        let trusted_ms = check
-            .trusted
-            .time_ms(Instant::now(), wall_ms, inner.clock_skew_max);
-        (check.may_stamp(false) && trusted_ms == wall_ms).then_some(true)
+        self.inner.clock_agrees()
     }
 
     /// Why this node does not serve, if it does not.
@@ -221,6 +210,18 @@ impl Replica for Consensus {
             Some(_) => None,
             None => status::staleness(&self.inner).map(millis),
         }
+    }
+
+    fn wall_clock(&self) -> Option<WallReading> {
+        let error_ms = self.inner.clock_check.lock().error_ms;
+        Some(WallReading {
+            latest: Date::from_unix_ms(self.inner.clock.now_ms().saturating_sub_signed(error_ms)),
+            trusted: cluster_time::trusted_wall(&self.inner),
+        })
+    }
+
+    fn time_lag_ms(&self) -> u64 {
+        cluster_time::lag_ms(&self.inner)
     }
 
     fn applied_past(&self, seen: u64) -> BoxFuture<'_, u64> {

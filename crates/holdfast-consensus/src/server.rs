@@ -327,6 +327,7 @@ fn pong(
     }
     let mut pong = pb::PingResponse {
         wall_ms: inner.clock.now_ms(),
+        cluster_ms: crate::cluster_time::reported_ms(inner),
         applied: inner.applied.now(),
         software_version: inner.version.clone(),
         software_commit: inner.commit.clone(),

@@ -3,7 +3,7 @@
 use crate::acknowledged::Acknowledged;
 use crate::applied::AppliedIndex;
 use crate::batcher::{Batcher, Batches};
-use crate::clock::{LeaderClock, SystemClock, WallClock};
+use crate::clock::{SystemClock, WallClock};
 use crate::copied_keys::CopiedKeys;
 use crate::disk::{self, LOG_BYTES_MAX, SpaceQuery};
 use crate::durability_reports::DurabilityReports;
@@ -389,7 +389,8 @@ fn assemble(options: Options) -> (Arc<Inner>, Queues) {
         phase: watch::Sender::new(Phase::Joining("starting".to_owned())),
         peers: Arc::default(),
         far_since: Mutex::default(),
-        leader_clock: Mutex::new(LeaderClock::default()),
+        running_clock: Mutex::default(),
+        has_current_time: false.into(),
         clock_check: Mutex::default(),
         unsealed: AtomicBool::new(false),
         disk_space: options.disk_space,

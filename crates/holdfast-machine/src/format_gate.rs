@@ -201,4 +201,7 @@ impl FormatGate {
 
     /// All nodes follow the cluster setting `vault_create_update`.
     pub const VAULT_CREATE_UPDATE: Self = Self::since(13);
+
+    /// Dates have an offset from cluster time, and jumps of time are recorded.
+    pub const CALENDAR: Self = Self::since(14);
 }

@@ -8,6 +8,7 @@
 //! 4. Answer clients only with the outcome of a committed entry.
 
 mod batch;
+mod calendar;
 mod command;
 mod dedupe;
 mod digest;
@@ -28,6 +29,7 @@ pub mod testing;
 mod validate;
 
 pub use batch::{Batch, Table};
+pub use calendar::{Calendar, TimeJump};
 pub use command::{
     ANY_INDEX, Command, Delete, Found, Key, Malformed, Outcome, Put, Transaction, Write,
 };
@@ -44,7 +46,7 @@ pub use recovery::{RecoveryMember, RecoveryPlan};
 pub use replica::{
     AppliedLog, BoxFuture, DigestChecks, MemberChange, MemberChangeError, MemberStatus, NewMember,
     OwnView, PeerHandler, Position, ProposeError, Replica, ReplicaStatus, Role, StorageFault,
-    StoredBytes, Unavailable, View,
+    StoredBytes, Unavailable, View, WallReading,
 };
 pub use revision::{REVISION, is_revised};
 pub use row::{Row, Space, SystemKey};

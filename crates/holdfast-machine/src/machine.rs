@@ -9,7 +9,8 @@
 //! - A refused transaction changes nothing but the remembered outcomes.
 
 use crate::batch::{Batch, Table};
-use crate::command::{ANY_INDEX, Command, Malformed, Outcome, Transaction, Write};
+use crate::calendar::{Calendar, PAUSE_MS};
+use crate::command::{ANY_INDEX, Command, Malformed, Outcome, Put, Transaction, Write};
 use crate::dedupe::{OutcomeIndex, Outcomes, Remembered};
 use crate::digest::Digest;
 use crate::format_gate::FormatGate;
@@ -65,7 +66,7 @@ impl Machine {
             )));
         }
         self.scalars.last_index = index;
-        self.scalars.time_ms = self.scalars.time_ms.max(command.proposed_at_ms());
+        self.advance_time(table, batch, command.proposed_at_ms())?;
         match command {
             Command::Transaction(txn) => self.transact(table, batch, index, txn),
             Command::Tick { .. } => Ok(Outcome::Applied { index }),
@@ -118,6 +119,50 @@ impl Machine {
     #[must_use]
     pub const fn outcomes(&self) -> &OutcomeIndex {
         &self.outcomes.index
+    }
+
+    /// Records a jump in the entry that makes it, so that no view has the one without the other.
+    fn advance_time(
+        &mut self,
+        table: &impl Table,
+        batch: &mut Batch,
+        to_ms: u64,
+    ) -> Result<(), StorageFault> {
+        let from_ms = self.scalars.time_ms;
+        self.scalars.time_ms = from_ms.max(to_ms);
+        if from_ms == 0 || to_ms.saturating_sub(from_ms) <= PAUSE_MS {
+            return Ok(());
+        }
+        let Some(format) = batch.get(table, &SystemKey::Format.to_bytes())? else {
+            return Ok(());
+        };
+        if !format::parse(split_row(&format)?.1)
+            .is_some_and(|format| FormatGate::CALENDAR.is_open_at(format))
+        {
+            return Ok(());
+        }
+        let key = SystemKey::Calendar.to_bytes();
+        let old = batch.get(table, &key)?;
+        let before = match &old {
+            Some(row) => Calendar::decode(split_row(row)?.1)?.0,
+            None => Calendar::default(),
+        };
+        let mut calendar = before.clone();
+        calendar.note_jump((from_ms, to_ms), (to_ms - from_ms).cast_signed());
+        if calendar != before {
+            let put = Put {
+                key,
+                replaces: ANY_INDEX,
+                value: calendar.encode(),
+            };
+            self.write(
+                batch,
+                self.scalars.last_index,
+                &Write::Put(put),
+                old.as_deref(),
+            );
+        }
+        Ok(())
     }
 
     fn transact(
@@ -195,6 +240,11 @@ impl Machine {
         }
         match write {
             Write::Put(put) => {
+                if SystemKey::Calendar.is(write.key())
+                    && let Ok((calendar, _)) = Calendar::decode(put.value.as_ref())
+                {
+                    self.scalars.time_ms = self.scalars.time_ms.max(calendar.not_before_ms);
+                }
                 let row = encode_row(index, put.value.as_ref());
                 self.scalars.digest.add(write.key(), &row);
                 batch.put(write.key().to_vec(), row);

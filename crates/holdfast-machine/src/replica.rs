@@ -10,7 +10,7 @@ use crate::key_queues::{KeyHash, Priority, Reservation};
 use crate::read_lease::{ReadLeaseStatus, ReadSet};
 use crate::recovery::RecoveryPlan;
 use crate::row::Row;
-use holdfast_types::NodeId;
+use holdfast_types::{Date, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::pin::Pin;
@@ -30,8 +30,18 @@ pub struct StorageFault(pub String);
 pub struct Position {
     /// Index of the last entry applied.
     pub index: u64,
-    /// The machine's clock, milliseconds since the Unix epoch: the highest `proposed_at_ms` so far.
+    /// Cluster time in milliseconds, which never goes back. The [`crate::Calendar`] gives its date.
     pub time_ms: u64,
+}
+
+/// The wall clock of the majority, as one node knows it. The two differ after a step of its own
+/// clock, until it has asked its peers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WallReading {
+    /// With that step.
+    pub latest: Date,
+    /// Without it.
+    pub trusted: Date,
 }
 
 /// A consistent snapshot of the state at one applied position.
@@ -392,6 +402,16 @@ pub trait Replica: Send + Sync {
 
     /// Milliseconds since this node's state was last known to be current; `None` if it never was.
     fn staleness_ms(&self) -> Option<u64>;
+
+    /// `None` if there is no clock besides cluster time.
+    fn wall_clock(&self) -> Option<WallReading> {
+        None
+    }
+
+    /// Milliseconds of a shutdown or an outage that the applied cluster time does not count yet.
+    fn time_lag_ms(&self) -> u64 {
+        0
+    }
 
     /// Waits until the applied index is greater than `seen`, and returns it.
     fn applied_past(&self, seen: u64) -> BoxFuture<'_, u64>;

@@ -57,6 +57,8 @@ pub enum SystemKey {
     Instance,
     /// The longest promise that a leader has asked of the voters for read leases: milliseconds, 4 bytes, big endian.
     Promise,
+    /// See [`crate::Calendar`].
+    Calendar,
 }
 
 impl SystemKey {
@@ -73,6 +75,7 @@ impl SystemKey {
             Self::Format => key.extend_from_slice(b"format"),
             Self::Instance => key.extend_from_slice(b"instance"),
             Self::Promise => key.extend_from_slice(b"promise"),
+            Self::Calendar => key.extend_from_slice(b"calendar"),
             Self::Restore => key.extend_from_slice(b"restore"),
             Self::Restored => key.extend_from_slice(b"restored"),
             Self::NextRootKeys => key.extend_from_slice(b"next-root-keys"),

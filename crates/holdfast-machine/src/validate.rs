@@ -1,5 +1,6 @@
 //! Checks of a transaction that do not depend on the state.
 
+use crate::calendar::Calendar;
 use crate::command::{Malformed, Transaction, Write};
 use crate::revision::REVISION;
 use crate::row::{Space, SystemKey, earlier_seal};
@@ -96,7 +97,9 @@ fn check_write(write: &Write<impl AsRef<[u8]>>, txn: Option<TxnHash>) -> Result<
         Write::Delete(_) => Ok(0),
         Write::Put(put) => {
             let value = put.value.as_ref();
-            if value.len() > VALUE_BYTES_MAX {
+            if value.len() > VALUE_BYTES_MAX
+                || (SystemKey::Calendar.is(write.key()) && Calendar::decode(value).is_err())
+            {
                 return Err(Malformed::Record);
             }
             if write.key().first() == Some(&(Space::Record as u8)) {

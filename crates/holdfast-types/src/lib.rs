@@ -4,6 +4,7 @@
 //! was valid.
 
 mod canon_path;
+mod date;
 mod duration;
 mod ids;
 pub mod limits;
@@ -11,6 +12,7 @@ mod record;
 mod timestamp;
 
 pub use canon_path::{CanonPath, PathError};
+pub use date::Date;
 pub use duration::{DurationError, format_go_duration, parse_duration};
 pub use ids::{
     ClusterId, IdError, MountId, NamespaceId, NodeId, StoreId, TxnId, hyphenated, uuid_v4,

@@ -82,6 +82,7 @@ fn reason(refusal: &Refusal) -> &'static str {
         Refusal::Internal(_) | Refusal::Waiting => "INTERNAL",
         Refusal::Txn(why) | Refusal::Commit(CommitError::Txn(why)) => match why {
             TxnError::Sealed => "SEALED",
+            TxnError::UnknownDate(_) => "UNAVAILABLE",
             TxnError::NoNamespace => "NO_ROUTE",
             TxnError::NeedsUpgrade(_) => "UPGRADE_REQUIRED",
             TxnError::TooLarge(_) => "TOO_LARGE",

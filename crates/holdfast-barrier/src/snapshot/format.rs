@@ -17,9 +17,9 @@
 
 use super::carried;
 use crate::open::OpenKeys;
-use holdfast_machine::{FormatGate, StorageFault, VALUE_BYTES_MAX};
-use holdfast_types::ClusterId;
+use holdfast_machine::{Calendar, FormatGate, StorageFault, VALUE_BYTES_MAX};
 use holdfast_types::limits::{KEY_BYTES_MAX, TXN_BYTES_MAX, TXN_WRITES_MAX};
+use holdfast_types::{ClusterId, Date};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
@@ -52,7 +52,7 @@ pub struct SnapshotHeader {
     pub cluster_name: String,
     /// Index of the last log entry that it contains.
     pub index: u64,
-    /// The cluster's clock at this entry, milliseconds since the Unix epoch.
+    /// Cluster time at this entry.
     pub time_ms: u64,
     /// The format of the cluster; 0 if it is older than 3 and the header was read from a file.
     #[serde(skip)]
@@ -60,12 +60,20 @@ pub struct SnapshotHeader {
     /// See `instance.rs`.
     #[serde(skip)]
     pub(super) instance: [u8; 16],
+    #[serde(skip)]
+    pub(super) calendar: Calendar,
     /// Empty if a sealed node or an older version wrote the file.
     #[serde(skip)]
     pub(super) recipient: Vec<u8>,
 }
 
 impl SnapshotHeader {
+    /// The date of its state.
+    #[must_use]
+    pub fn date(&self) -> Date {
+        self.calendar.date(self.time_ms)
+    }
+
     /// Whether the cluster was made by restoring a snapshot of another one.
     #[must_use]
     pub fn is_of_copy(&self) -> bool {
@@ -90,6 +98,9 @@ impl SnapshotHeader {
             bytes.extend(self.format.to_be_bytes());
             bytes.extend(self.instance);
         }
+        if FormatGate::CALENDAR.is_open_at(self.format) {
+            bytes.extend(self.calendar.encode());
+        }
         bytes.extend(&self.recipient);
         bytes
     }
@@ -101,6 +112,9 @@ impl SnapshotHeader {
             let (instance, after) = after.split_first_chunk()?;
             (header.format, header.instance) = (u32::from_be_bytes(*format), *instance);
             rest = after;
+        }
+        if FormatGate::CALENDAR.is_open_at(header.format) {
+            (header.calendar, rest) = Calendar::decode(rest).ok()?;
         }
         header.recipient = rest.to_vec();
         Some(header)

@@ -11,11 +11,11 @@
 //! crashes; then the same restore on any node completes it. The old seal configuration and key ring are in the mark until
 //! the old state is on disk, and no record is deleted before.
 //!
-//! Node records, the membership and the cluster's clock are not part of a snapshot and do not change. Records that belong to the
+//! Node records and the membership are not part of a snapshot and do not change. Cluster time only moves forward. Records of the
 //! running cluster are carried over (see `carried.rs`). The snapshot of another cluster pauses outgoing work (see `instance.rs`).
 
 use super::carried::{self, Carry};
-use super::format::{Marks, PART_BYTES, PART_ROWS, SnapshotError, tag, tag_key};
+use super::format::{Marks, PART_BYTES, PART_ROWS, SnapshotError, SnapshotHeader, tag, tag_key};
 use super::reader::{Snapshot, SnapshotReader};
 use super::writer::{RecordSource, SnapshotWriter};
 use crate::barrier::Barrier;
@@ -26,7 +26,7 @@ use crate::seal::{SealConfig, ShareSeal, put_seal};
 use crate::txn::TxnError;
 use futures::stream::{self, TryStreamExt};
 use holdfast_machine::{
-    Command, Delete, FormatGate, Key, Malformed, Outcome, ProposeError, Put, Row, Space,
+    Calendar, Command, Delete, FormatGate, Key, Malformed, Outcome, ProposeError, Put, Row, Space,
     StorageFault, SystemKey, Transaction, Unavailable, View, Write,
 };
 use holdfast_types::{ClusterId, TxnId};
@@ -441,9 +441,15 @@ impl Barrier {
         self.environment().fill(&mut salt);
         let (restored, writes) = {
             let view = self.replica().view()?;
+            let calendar = self.continue_calendar(&*view, &snapshot.header)?;
+            let earliest_ms = if calendar.is_some() {
+                snapshot.header.time_ms
+            } else {
+                0
+            };
             let mut restored = Restored {
                 salt,
-                at_ms: view.position().time_ms,
+                at_ms: view.position().time_ms.max(earliest_ms),
                 snapshot_index: snapshot.header.index,
                 snapshot_ms: snapshot.header.time_ms,
                 id: RestoreId::default(),
@@ -461,6 +467,7 @@ impl Barrier {
                 put(SystemKey::Keyring, 0, snapshot.keyring.clone()),
                 Write::Put(put_seal(&*view)?),
             ];
+            writes.extend(calendar);
             let (own, header) = (Instance::of(&*view)?, &snapshot.header);
             if mark.cluster != Some(header.cluster) || own.id != header.instance {
                 let mut id = [0; 16];
@@ -480,6 +487,27 @@ impl Barrier {
             "a snapshot replaced the state; the cluster is sealed"
         );
         Ok(restored)
+    }
+
+    /// The write that moves cluster time past the snapshot's, and keeps the dates of its records.
+    fn continue_calendar(
+        &self,
+        view: &dyn View,
+        header: &SnapshotHeader,
+    ) -> Result<Option<Write>, StorageFault> {
+        if !FormatGate::CALENDAR.is_open_at(view.format()?) {
+            return Ok(None);
+        }
+        let (own, now_ms) = (Calendar::of(view)?, view.position().time_ms);
+        let date = self
+            .replica()
+            .wall_clock()
+            .map_or(own.date(now_ms), |wall| wall.trusted);
+        let mut calendar = header.calendar.clone();
+        calendar.continue_at(header.time_ms, now_ms, date);
+        calendar.keep_jump_of(&own, now_ms);
+        let replaces = view.written_at(&SystemKey::Calendar.to_bytes())?;
+        Ok(Some(put(SystemKey::Calendar, replaces, calendar.encode())))
     }
 
     /// Ends the pause after a restore while the cluster is still sealed.

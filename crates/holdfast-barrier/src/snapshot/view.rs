@@ -172,6 +172,13 @@ impl Barrier {
         );
         let wall_ms = self.environment().wall_ms();
         let view = Box::new(snapshot.clone());
-        Ok(Txn::new(view, Arc::new(keys), true, Some(0), wall_ms))
+        Ok(Txn::new(
+            view,
+            Arc::new(keys),
+            true,
+            Some(0),
+            wall_ms,
+            snapshot.header().calendar.clone(),
+        ))
     }
 }

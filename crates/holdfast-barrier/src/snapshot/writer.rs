@@ -7,7 +7,7 @@ use crate::barrier::{Barrier, BeginError};
 use crate::instance::Instance;
 use crate::seal::SealConfig;
 use crate::txn::{Txn, TxnError};
-use holdfast_machine::{Key, Row, Space, StorageFault, SystemKey, View};
+use holdfast_machine::{Calendar, Key, Row, Space, StorageFault, SystemKey, View};
 use holdfast_types::RecordHeader;
 use zeroize::Zeroizing;
 
@@ -114,6 +114,7 @@ impl SnapshotWriter {
         let view = source.view();
         let position = view.position();
         let (format, instance) = (view.format()?, Instance::of(view)?.id);
+        let calendar = Calendar::of(view)?;
         Ok(Self {
             source,
             header: SnapshotHeader {
@@ -123,6 +124,7 @@ impl SnapshotWriter {
                 time_ms: position.time_ms,
                 format,
                 instance,
+                calendar,
                 recipient: recipient.unwrap_or_default(),
             },
             keys: [

@@ -7,7 +7,8 @@ use crate::replica::{
     AppliedLog, BoxFuture, MemberChange, MemberChangeError, MemberStatus, PeerHandler,
     ProposeError, Replica, ReplicaStatus, Role, StorageFault, Unavailable, View,
 };
-use holdfast_types::NodeId;
+use crate::{Calendar, Put, SystemKey, Transaction, WallReading, Write};
+use holdfast_types::{Date, NodeId, TxnId};
 use std::future::{pending, poll_fn, ready};
 use std::mem::take;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -46,6 +47,7 @@ struct Node {
     /// The state that the node has applied, while it lags.
     lagging: Option<MemoryView>,
     age_ms: u64,
+    clock_gap_ms: Option<i64>,
     commit_time: Duration,
     full_disk: bool,
     keys_only: bool,
@@ -122,6 +124,33 @@ impl MemoryReplica {
     /// Sets the leader's time for the next commands, milliseconds since the Unix epoch.
     pub fn set_time_ms(&self, now_ms: u64) {
         self.cluster().now_ms = now_ms;
+    }
+
+    /// Steps the wall clocks away from the cluster's date.
+    pub fn step_clocks(&self, by_ms: i64) {
+        self.own().clock_gap_ms = Some(by_ms);
+    }
+
+    /// Makes the cluster's date follow [`Self::step_clocks`], as a leader does.
+    pub fn correct_offset(&self) {
+        let (view, key) = (self.view().expect("a view"), SystemKey::Calendar.to_bytes());
+        let mut calendar = Calendar::of(&*view).expect("a calendar");
+        calendar.correct(
+            view.position().time_ms,
+            self.wall_clock().expect("a step").latest,
+        );
+        self.own().clock_gap_ms = None;
+        let replaces = view.written_at(&key).expect("a readable row");
+        self.commit_elsewhere(Command::Transaction(Transaction {
+            txn_id: TxnId::new(view.position().index, [0; 8]),
+            proposed_at_ms: 0,
+            asserts: Vec::new(),
+            writes: vec![Write::Put(Put {
+                key,
+                replaces,
+                value: calendar.encode(),
+            })],
+        }));
     }
 
     /// Sets whether the cluster has a leader. Without one, proposals and read indexes fail.
@@ -399,6 +428,17 @@ impl Replica for MemoryReplica {
             edit(&mut status);
         }
         status
+    }
+
+    fn wall_clock(&self) -> Option<WallReading> {
+        let gap_ms = self.own().clock_gap_ms?;
+        let view = self.view().ok()?;
+        let date = Calendar::of(&*view).ok()?.date(view.position().time_ms);
+        let latest = Date::from_unix_ms(date.unix_ms().saturating_add_signed(gap_ms));
+        Some(WallReading {
+            latest,
+            trusted: latest,
+        })
     }
 
     fn staleness_ms(&self) -> Option<u64> {

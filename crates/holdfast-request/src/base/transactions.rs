@@ -106,8 +106,7 @@ impl Base {
             other => self.barrier.begin(other, deadline).await,
         };
         let txn = begun.map_err(|why| self.not_begun(why, freshness))?;
-        let known_age_ms = txn.age_ms().unwrap_or(u64::MAX);
-        if known_age_ms.min(txn.clock_lag_ms()) > STALE_MS_MAX {
+        if txn.estimated_age_ms() > STALE_MS_MAX {
             return Err(Refusal::Unavailable(
                 "the state of this node is more than an hour old; use another node".to_owned(),
             ));

@@ -131,7 +131,7 @@ impl Stream {
             BeginError::Sealed | BeginError::Uninitialized => "this node is sealed",
             BeginError::Unavailable(_) | BeginError::Storage(_) => UNCHECKED,
         })?;
-        if txn.age_ms().unwrap_or(u64::MAX).min(txn.clock_lag_ms()) > self.behind_ms_max {
+        if txn.estimated_age_ms() > self.behind_ms_max {
             return Err("this node has no contact to the cluster");
         }
         let caller = authenticate_token(&mut txn, &self.token, self.address).map(|it| it.0);

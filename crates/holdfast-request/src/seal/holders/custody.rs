@@ -36,7 +36,7 @@ impl Roster {
             config: txn.trusted_seal_config()?,
             custody: Some(txn.custody()?),
             proposed: rekey.map(|rekey| rekey.holders.clone()).unwrap_or_default(),
-            now_ms: txn.now_ms() + txn.clock_lag_ms(),
+            now_ms: txn.stamp_ms(),
         })
     }
 
