@@ -4,6 +4,7 @@ use crate::hasher::Hasher;
 use crate::members::{Members, PART_BYTES};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use holdfast_contract::{AuthReply, Caller, Namespace};
+use holdfast_types::Date;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 use std::borrow::Cow;
@@ -48,7 +49,10 @@ impl TokenDetails<'_> {
         );
         auth.add("token_ttl", &self.ttl_s);
         if let Some(ms) = self.created_ms {
-            auth.add_safe("token_issue_time", &holdfast_types::rfc3339(ms - ms % 1000));
+            auth.add_safe(
+                "token_issue_time",
+                &holdfast_types::rfc3339(Date::from_unix_ms(ms - ms % 1000)),
+            );
         }
         if self.uses > 0 {
             auth.add(uses_name, &self.uses);

@@ -7,6 +7,7 @@ use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use holdfast_barrier::Stored;
+use holdfast_types::Date;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use sha2::{Digest, Sha256};
@@ -94,7 +95,7 @@ pub(crate) struct Signer {
 impl Signer {
     /// Appends a signed checkpoint.
     pub(crate) fn append(&self, link: &mut Link, lines: &mut Vec<u8>, now_ms: u64) -> Checkpoint {
-        let time = holdfast_types::rfc3339(now_ms);
+        let time = holdfast_types::rfc3339(Date::from_unix_ms(now_ms));
         let text = signed_text(&self.device, self.node, link.seq + 1, &link.hash, &time);
         let key = BASE64.encode(self.key.public_key().as_ref());
         let record = json!({

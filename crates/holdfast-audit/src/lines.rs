@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     fn time(second: u64) -> String {
-        holdfast_types::rfc3339(second * 1_000)
+        holdfast_types::rfc3339(holdfast_types::Date::from_unix_s(second))
     }
 
     /// Lines of different lengths, some longer than a block.

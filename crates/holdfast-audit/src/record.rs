@@ -11,8 +11,8 @@ use holdfast_contract::{
     Body, Caller, Client, Field, Matched, Namespace, Operation, Place, Refusal, Reply, Route,
     Sensitivity, route_call, value_of,
 };
-use holdfast_types::CanonPath;
 use holdfast_types::rfc3339;
+use holdfast_types::{CanonPath, Date};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value as Json, json};
@@ -237,7 +237,7 @@ impl Record {
             .filter_map(|(name, part)| Some((name, (*part)?)));
         let bytes: usize = parts.clone().map(|(_, part)| part.bytes()).sum();
         let mut record = Members::with_capacity(bytes + 128);
-        record.add_safe("time", &rfc3339(now_ms));
+        record.add_safe("time", &rfc3339(Date::from_unix_ms(now_ms)));
         record.add_safe("type", response.map_or("request", |_| "response"));
         for (name, part) in parts {
             record.add_object(name, part);

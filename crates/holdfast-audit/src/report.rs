@@ -7,6 +7,7 @@ use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use holdfast_barrier::AuditKey;
+use holdfast_types::Date;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -50,7 +51,7 @@ pub fn sign_report(
     now_ms: u64,
 ) -> ReportSignature {
     let pair = key_pair(audit_key);
-    let time = holdfast_types::rfc3339(now_ms);
+    let time = holdfast_types::rfc3339(Date::from_unix_ms(now_ms));
     let signature = pair.sign(signed_text(digest, &time, signer).as_bytes());
     ReportSignature {
         key: BASE64.encode(pair.public_key().as_ref()),

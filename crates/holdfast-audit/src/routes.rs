@@ -9,7 +9,7 @@ use holdfast_contract::{
     SysMethod,
 };
 use holdfast_types::rfc3339;
-use holdfast_types::{Class, NamespaceId};
+use holdfast_types::{Class, Date, NamespaceId};
 use holdfast_wire::{AuditDevice, response};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -273,7 +273,7 @@ fn list_checkpoints(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal
             "seq": known.seq,
             "hash": known.hash,
             "key": known.key,
-            "time": rfc3339(known.time_ms),
+            "time": rfc3339(Date::from_unix_ms(known.time_ms)),
             "time_ms": known.time_ms,
         })
     });

@@ -7,7 +7,7 @@ use crate::device::now_ms;
 use crate::devices::Devices;
 use crate::lines::{Lines, parse_time, rotated};
 use crate::settings::Entry;
-use holdfast_types::rfc3339;
+use holdfast_types::{Date, rfc3339};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use std::collections::{BTreeMap, HashSet};
@@ -278,7 +278,7 @@ impl Search {
             && seq > 1
             && !is_over
         {
-            let time = rfc3339(time_ms);
+            let time = rfc3339(Date::from_unix_ms(time_ms));
             gaps.push(format!("this node has no records from before {time}"));
         }
         Ok(self.finish(gaps, false))
@@ -431,7 +431,7 @@ mod tests {
     /// A record of the request with the number `id`, sent at this second.
     fn record(kind: &str, id: u64) -> Json {
         json!({
-            "time": rfc3339(id * 1_000), "type": kind, "seq": 2 * id + u64::from(kind == "response"), "prev": "",
+            "time": rfc3339(Date::from_unix_ms(id * 1_000)), "type": kind, "seq": 2 * id + u64::from(kind == "response"), "prev": "",
             "auth": { "accessor": "hash", "entity_id": format!("e{}", id % 2), "display_name": "ann" },
             "request": {
                 "id": format!("r{id}"), "operation": "read", "path": format!("kv/{id}"),
@@ -478,7 +478,7 @@ mod tests {
     fn filters_select_requests_newest_first() {
         let mut refused = record("response", 9);
         refused["error"] = json!("permission denied");
-        let ecs = json!({ "time": rfc3339(10_000), "seq": 20, "error": { "message": "x" }, "holdfast": record("response", 10) });
+        let ecs = json!({ "time": rfc3339(Date::from_unix_ms(10_000)), "seq": 20, "error": { "message": "x" }, "holdfast": record("response", 10) });
         let text = format!("{}{refused}\n{ecs}\n", (1..9).map(pair).collect::<String>());
         type Change<'a> = &'a dyn Fn(&mut Query);
         let cases: [(Change<'_>, &[&str]); 7] = [

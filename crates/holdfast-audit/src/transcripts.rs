@@ -11,7 +11,7 @@ use aws_lc_rs::signature::{ED25519, KeyPair, UnparsedPublicKey};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use holdfast_barrier::AuditKey;
-use holdfast_types::rfc3339;
+use holdfast_types::{Date, rfc3339};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -69,7 +69,7 @@ impl SignedTranscripts {
     ) -> Result<Self, E> {
         let pair = key_pair(audit_key);
         let mut signed = Self {
-            time: rfc3339(now_ms),
+            time: rfc3339(Date::from_unix_ms(now_ms)),
             lines: lines.iter().map(|line| hash(line)).collect(),
             key: BASE64.encode(pair.public_key().as_ref()),
             authority_signature: String::new(),

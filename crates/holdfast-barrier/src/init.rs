@@ -209,14 +209,8 @@ impl Barrier {
             epoch_written_at,
         );
         // Only an initialized cluster can have an offset.
-        let mut txn = Txn::new(
-            view,
-            std::sync::Arc::new(keys),
-            true,
-            Some(0),
-            wall_ms,
-            Calendar::default(),
-        );
+        let (keys, calendar) = (std::sync::Arc::new(keys), Calendar::default());
+        let mut txn = Txn::new(view, keys, true, Some(0), wall_ms, calendar);
         // The cluster's clock may not run yet.
         txn.stamp_ahead_ms_max = u64::MAX;
         let [config_key, keyring_key] = rows;

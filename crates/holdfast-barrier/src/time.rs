@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Maximum time in milliseconds by which a stored timestamp may be ahead of the cluster's clock.
-pub(crate) const STAMP_AHEAD_MS_MAX: u64 = 2_000;
+pub const STAMP_AHEAD_MS_MAX: u64 = 2_000;
 /// Maximum difference in milliseconds between the cluster's date and the nodes' clocks at which
 /// dates are issued and verified.
 pub const DATE_GAP_MS_MAX: u64 = 15_000;

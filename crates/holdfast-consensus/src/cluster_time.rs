@@ -13,7 +13,7 @@ use crate::timing::millis;
 use crate::{records, status};
 use holdfast_machine::{Calendar, FormatGate, StorageFault, SystemKey, View as _};
 use holdfast_types::Date;
-use openraft::rt::WatchReceiver as _;
+use openraft::async_runtime::watch::WatchReceiver as _;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;

@@ -17,7 +17,7 @@ use openraft::errors::{ClientWriteError, ForwardReason};
 use openraft::raft::{WriteOption, WriteResult};
 use pb::propose_response::Result as Answered;
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 /// Timeout for the local apply of a whole batch. After it, each proposal waits for its own index.
 const APPLY_WAIT: Duration = Duration::from_millis(10);

@@ -145,14 +145,13 @@ impl Context<'_> {
         Txn::unverified_in(self, |ctx| ctx.txn.txn, read)
     }
 
-    /// The replicated clock, milliseconds since the Unix epoch. Use it to check whether something has expired.
+    /// Cluster time in milliseconds, for deadlines. It is not a date: see [`MountTxn::checked_date`].
     #[must_use]
     pub fn now_ms(&self) -> u64 {
         self.txn.now_ms()
     }
 
-    /// The time for new records, milliseconds since the Unix epoch: this node's clock, limited to two seconds from the
-    /// replicated clock.
+    /// The cluster time for new records, up to two seconds after [`Self::now_ms`].
     #[must_use]
     pub fn stamp_ms(&self) -> u64 {
         self.txn.stamp_ms()

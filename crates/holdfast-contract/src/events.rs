@@ -3,7 +3,7 @@
 use crate::context::Object;
 use crate::lookup::BoxFuture;
 use crate::refusal::Refusal;
-use holdfast_barrier::{ChangedRecord, RecordChange, Stored, Txn};
+use holdfast_barrier::{Calendar, ChangedRecord, RecordChange, Stored, Txn};
 use std::sync::Arc;
 
 /// The events of a kind of mount.
@@ -14,7 +14,7 @@ pub struct Events {
     /// Finds the events in the records that one transaction changed in a mount.
     pub describe: fn(&[MountChange<'_>]) -> Vec<MountEvent>,
     /// The `data` of the response to the request that made these changes; `None` if it has none.
-    pub response: fn(&[MountChange<'_>]) -> Option<Object>,
+    pub response: fn(&Calendar, &[MountChange<'_>]) -> Option<Object>,
 }
 
 /// A record of a mount that a transaction changed.

@@ -5,6 +5,8 @@
 use crate::context::Context;
 use crate::refusal::Refusal;
 use crate::sys_context::SysContext;
+use holdfast_barrier::Calendar;
+use holdfast_types::Date;
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 
@@ -46,4 +48,31 @@ pub fn described<T: DeserializeOwned>(data: &Json) -> Result<T, Refusal> {
         };
         Refusal::field(&error.path().to_string(), what)
     })
+}
+
+/// Like [`described`], but converts the dates in members named `*_ms` to cluster time.
+///
+/// # Errors
+/// As [`described`].
+pub fn described_with_dates<T: DeserializeOwned>(
+    calendar: &Calendar,
+    data: &Json,
+) -> Result<T, Refusal> {
+    fn convert(calendar: &Calendar, value: &mut Json) {
+        if let Some(ms @ 1..) = value.as_u64() {
+            *value = calendar.time_ms(Date::from_unix_ms(ms)).into();
+        }
+        for item in value.as_array_mut().into_iter().flatten() {
+            convert(calendar, item);
+        }
+    }
+    if calendar.changed_ms() == 0 {
+        return described(data);
+    }
+    let mut data = data.clone();
+    let members = data.as_object_mut().into_iter().flatten();
+    for (_, value) in members.filter(|(name, _)| name.ends_with("_ms")) {
+        convert(calendar, value);
+    }
+    described(&data)
 }

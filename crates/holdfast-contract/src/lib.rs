@@ -43,12 +43,13 @@ pub use events::{Event, Events, MountChange, MountEvent, News, Notice, Notices, 
 pub use field::{Field, FieldKind, Place, Sensitivity, Support, Value, join};
 pub use handler::{Callback, Handler, RouteFn, SysHandler};
 pub use holdfast_barrier::{
-    Appended, Depth, FormatGate, RecordChange, RestoreId, ScanGuard, Stored, Tally, TxnError,
+    Appended, Calendar, Depth, FormatGate, RecordChange, RestoreId, STAMP_AHEAD_MS_MAX, ScanGuard,
+    Stored, Tally, TxnError,
 };
 pub use holdfast_keys::{KeyModules, NoModules};
 pub use host::{Host, ManagedResults, ManagedTasks, NewHost, PluginEntry};
 pub use identity::{Alias, Group, Identity};
-pub use import::{Import, SysImport, described};
+pub use import::{Import, SysImport, described, described_with_dates};
 pub use inert::InertFields;
 pub use kind::{
     Class, CreateSecret, DeleteRevived, Job, JobFn, Kind, Kinds, LeaseHandlers, ListRotations,

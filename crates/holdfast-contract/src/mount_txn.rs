@@ -2,10 +2,10 @@
 
 use crate::mounts;
 use holdfast_barrier::{
-    Bounded, Child, Depth, FormatGate, HmacPurpose, Name, RestoreId, ScanGuard, Stored, Tally, Txn,
-    TxnError,
+    Bounded, Calendar, Child, Depth, FormatGate, HmacPurpose, Name, RestoreId, ScanGuard, Stored,
+    Tally, TimeJump, Txn, TxnError,
 };
-use holdfast_types::{MountId, NamespaceId};
+use holdfast_types::{Date, MountId, NamespaceId};
 use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -134,6 +134,10 @@ impl<'a> MountTxn<'a> {
         fn stamp_ms(&self) -> u64;
         fn rough_stamp_ms(&self) -> u64;
         fn has_passed(&self, time_ms: u64) -> bool;
+        fn calendar(&self) -> &Calendar;
+        fn date(&self, time_ms: u64) -> Date;
+        fn checked_date(&self, time_ms: u64) -> Result<Date, TxnError>;
+        fn unconfirmed_jump(&self) -> Option<TimeJump>;
         fn is_linearizable(&self) -> bool;
         fn supports(&self, gate: FormatGate) -> Result<bool, TxnError>;
         fn is_outbound_paused(&self) -> Result<bool, TxnError>;

@@ -34,7 +34,7 @@ pub static KV_V1: Kind = Kind::new(
 .events(&Events {
     prefix: "kv-v1",
     describe,
-    response: |_| None,
+    response: |_, _| None,
 });
 
 static ROUTES: &[Route] = &[Route::new(

@@ -97,7 +97,7 @@ impl Stored for StoredKey {
 impl Named for StoredKey {
     const ALL: Collection<Self> = Collection::new("key");
 
-    fn show(&self, _: &str) -> Result<Reply, Refusal> {
+    fn show(&self, _: &Context<'_>, _: &str) -> Result<Reply, Refusal> {
         Ok(Reply::json(json!({
             "account_name": self.key.account,
             "algorithm": self.key.algorithm.name(),
@@ -228,7 +228,9 @@ fn one_of(call: &Call, name: &str, from_url: Option<i64>, allowed: &[u32]) -> Re
 
 fn generate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let stored = StoredKey::ALL.require(ctx, call.param("name"), "unknown key")?;
-    let code = stored.key.code(ctx.stamp_ms());
+    let code = stored
+        .key
+        .code(ctx.txn.checked_date(ctx.stamp_ms())?.unix_ms());
     Ok(Reply::json(json!({ "code": code })))
 }
 
@@ -239,7 +241,8 @@ fn validate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     }
     let stored = StoredKey::ALL.require(ctx, call.param("name"), "unknown key")?;
     let mut stored = (*stored).clone();
-    let now = stored.key.step(ctx.stamp_ms());
+    let date_ms = ctx.txn.checked_date(ctx.stamp_ms())?.unix_ms();
+    let now = stored.key.step(date_ms);
     if stored.wrong.0 != now {
         stored.wrong = (now, 0);
     }
@@ -248,7 +251,7 @@ fn validate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             "too many wrong codes; wait until the next time period".to_owned(),
         ));
     }
-    let redeemed = stored.key.redeem(code, ctx.stamp_ms());
+    let redeemed = stored.key.redeem(code, date_ms);
     match redeemed {
         Redeemed::Accepted => {}
         Redeemed::Wrong => stored.wrong.1 += 1,

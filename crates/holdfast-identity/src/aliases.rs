@@ -220,8 +220,14 @@ pub(crate) fn show(
     };
     put("custom_metadata", custom);
     put("namespace_id", namespace_text(ctx.namespace).into());
-    put("creation_time", rfc3339(alias.created_ms).into());
-    put("last_update_time", rfc3339(alias.updated_ms).into());
+    put(
+        "creation_time",
+        rfc3339(ctx.txn.date(alias.created_ms)).into(),
+    );
+    put(
+        "last_update_time",
+        rfc3339(ctx.txn.date(alias.updated_ms)).into(),
+    );
     put("local", false.into());
     put("merged_from_canonical_ids", Json::Null);
     show_inert(&inert.unwrap_or_default(), &INERT, &mut data);

@@ -148,7 +148,7 @@ impl Managed for Entity {
         let inherited = all.keys().filter(|id| !direct_ids.contains(id));
         let inherited: Vec<&String> = inherited.collect();
         let mut data = Object::new();
-        show_subject(&self.subject, ctx.namespace, &mut data);
+        show_subject(ctx.txn.calendar(), &self.subject, ctx.namespace, &mut data);
         let mut put = |name: &str, value: Json| data.insert(name.to_owned(), value);
         put("aliases", aliases.into());
         put("disabled", self.disabled.into());

@@ -113,7 +113,7 @@ impl Managed for Group {
         let mut store = Store::of(ctx);
         let entities = members::all(&mut store, self)?;
         let mut data = Object::new();
-        show_subject(&self.subject, ctx.namespace, &mut data);
+        show_subject(ctx.txn.calendar(), &self.subject, ctx.namespace, &mut data);
         let mut put = |name: &str, value: Json| data.insert(name.to_owned(), value);
         put("alias", alias.into());
         put("type", kind(self.external).into());

@@ -18,8 +18,8 @@ use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_contract::{
-    Call, InertFields, Object, Operation, Refusal, Route, SysContext, SysImport, decode, described,
-    mounts,
+    Call, InertFields, Object, Operation, Refusal, Route, SysContext, SysImport, decode,
+    described_with_dates, mounts,
 };
 use holdfast_types::CanonPath;
 use holdfast_types::limits::{TOKEN_META_BYTES_MAX, TOKEN_META_MAX};
@@ -196,7 +196,7 @@ fn entity_state(ctx: &mut SysContext<'_>, id: &str) -> Result<Option<Json>, Refu
 }
 
 fn put_entity(ctx: &mut SysContext<'_>, id: &str, data: &Json) -> Result<(), Refusal> {
-    let given: Description = described(data)?;
+    let given: Description = described_with_dates(ctx.txn.calendar(), data)?;
     let call = as_write(entities::ROUTES, "entity/id/{id}", id, given.fields.clone())?;
     for id in &given.merged {
         check_id("merged", id)?;
@@ -225,7 +225,7 @@ fn group_state(ctx: &mut SysContext<'_>, id: &str) -> Result<Option<Json>, Refus
 }
 
 fn put_group(ctx: &mut SysContext<'_>, id: &str, data: &Json) -> Result<(), Refusal> {
-    let given: Description = described(data)?;
+    let given: Description = described_with_dates(ctx.txn.calendar(), data)?;
     let call = as_write(groups::ROUTES, "group/id/{id}", id, given.fields.clone())?;
     let mut store = Store::of(ctx);
     let known = store.get::<Group>(id)?;
@@ -353,7 +353,7 @@ fn described_alias(
     id: &str,
     data: &Json,
 ) -> Result<(StoredAlias, InertFields), Refusal> {
-    let given: AliasDescription = described(data)?;
+    let given: AliasDescription = described_with_dates(ctx.txn.calendar(), data)?;
     check_id("key", id)?;
     let call = as_write(aliases::ROUTES, "entity-alias/id/{id}", id, given.fields)?;
     let accessor = text(&call, "mount_accessor").unwrap_or_default();

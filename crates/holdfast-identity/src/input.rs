@@ -2,7 +2,7 @@
 
 use crate::store::{Record, Store, Subject, new_id};
 use holdfast_access::PolicyName;
-use holdfast_barrier::{FormatGate, ScanGuard, Txn};
+use holdfast_barrier::{Calendar, FormatGate, ScanGuard, Txn};
 pub(crate) use holdfast_contract::fields::public;
 use holdfast_contract::{
     Call, Field, FieldKind, InertFields, MountEntry, Object, Refusal, Reply, SysContext, mounts,
@@ -220,14 +220,25 @@ pub(crate) fn auth_mount(
 }
 
 /// Adds what entities and groups have in common to a response, except aliases.
-pub(crate) fn show_subject(subject: &Subject, namespace: NamespaceId, data: &mut Object) {
+pub(crate) fn show_subject(
+    calendar: &Calendar,
+    subject: &Subject,
+    namespace: NamespaceId,
+    data: &mut Object,
+) {
     let mut put = |name: &str, value: Json| data.insert(name.to_owned(), value);
     put("id", subject.id.as_str().into());
     put("name", subject.name.as_str().into());
     put("metadata", map(&subject.metadata));
     put("policies", subject.policies.clone().into());
-    put("creation_time", rfc3339(subject.created_ms).into());
-    put("last_update_time", rfc3339(subject.updated_ms).into());
+    put(
+        "creation_time",
+        rfc3339(calendar.date(subject.created_ms)).into(),
+    );
+    put(
+        "last_update_time",
+        rfc3339(calendar.date(subject.updated_ms)).into(),
+    );
     put("namespace_id", namespace_text(namespace).into());
 }
 

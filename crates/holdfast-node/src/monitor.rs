@@ -3,7 +3,7 @@
 use crate::telemetry::Levels;
 use holdfast_machine::BoxFuture;
 use holdfast_request::LogReader;
-use holdfast_types::rfc3339_sortable;
+use holdfast_types::{Date, rfc3339_sortable};
 use serde_json::{Map, Value as Json};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -73,7 +73,7 @@ impl Message {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let now_ms = u64::try_from(now.unwrap_or_default().as_millis());
         Self {
-            time: rfc3339_sortable(now_ms.unwrap_or(u64::MAX)),
+            time: rfc3339_sortable(Date::from_unix_ms(now_ms.unwrap_or(u64::MAX))),
             level,
             target,
             text,

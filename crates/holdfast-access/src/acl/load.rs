@@ -4,7 +4,7 @@ use super::Acl;
 use crate::policy::{Policy, PolicyName, load_all};
 use holdfast_barrier::Txn;
 use holdfast_contract::{Caller, Identity, Refusal};
-use holdfast_types::NamespaceId;
+use holdfast_types::{Date, NamespaceId};
 use std::sync::Arc;
 
 /// The rights of a caller in a namespace, which is the caller's own one or below it.
@@ -67,6 +67,8 @@ pub fn acl_with(
         .iter()
         .flat_map(|(_, policy)| policy.variable_rules());
     let ends = rules.filter_map(|rule| rule.ends_ms);
-    let passed_ms = ends.filter(|end_ms| txn.has_passed(*end_ms)).max();
+    let passed_ms = ends
+        .filter(|end_ms| txn.has_passed(txn.calendar().indicated_ms(Date::from_unix_ms(*end_ms))))
+        .max();
     Ok(Acl::of_caller(policies, identity, passed_ms.unwrap_or(0)))
 }

@@ -7,12 +7,12 @@ use crate::policy::{
 use crate::token::WRAPPING_POLICY;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_barrier::{FormatGate, Txn, TxnError};
+use holdfast_barrier::{Calendar, FormatGate, Txn, TxnError};
 use holdfast_contract::{
     Call, Field, FieldKind, Fields, Object, Refusal, Reply, Route, SysContext, SysMethod, mounts,
 };
 use holdfast_types::limits::POLICY_TEXT_BYTES_MAX;
-use holdfast_types::rfc3339;
+use holdfast_types::{Date, rfc3339};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 
@@ -194,7 +194,10 @@ fn list_detailed(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal
         let parsed = PolicyName::parse(name);
         let parsed = parsed.map_err(|_| Refusal::Internal("stored policy has an invalid name"))?;
         let stored = policy::load(ctx.txn, ctx.namespace, &parsed)?;
-        details.insert(name.clone(), shown(&parsed, stored.as_deref()));
+        details.insert(
+            name.clone(),
+            shown(ctx.txn.calendar(), &parsed, stored.as_deref()),
+        );
     }
     Ok(Reply::json(json!({ "keys": names, "key_info": details })))
 }
@@ -205,7 +208,11 @@ fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     if stored.is_none() && fixed_text(&name).is_none() {
         return Err(Refusal::NotFound);
     }
-    Ok(Reply::json(shown(&name, stored.as_deref())))
+    Ok(Reply::json(shown(
+        ctx.txn.calendar(),
+        &name,
+        stored.as_deref(),
+    )))
 }
 
 /// The text of a policy that is not stored and cannot be changed.
@@ -218,7 +225,7 @@ fn fixed_text(name: &PolicyName) -> Option<&'static str> {
 }
 
 /// The fields of a policy.
-fn shown(name: &PolicyName, stored: Option<&StoredPolicy>) -> Json {
+fn shown(calendar: &Calendar, name: &PolicyName, stored: Option<&StoredPolicy>) -> Json {
     let Some(stored) = stored else {
         return json!({ "name": name.as_str(), "policy": fixed_text(name).unwrap_or_default() });
     };
@@ -226,11 +233,11 @@ fn shown(name: &PolicyName, stored: Option<&StoredPolicy>) -> Json {
         "name": name.as_str(),
         "policy": stored.text,
         "version": stored.version,
-        "modified": (stored.modified_ms > 0).then(|| rfc3339(stored.modified_ms)),
+        "modified": (stored.modified_ms > 0).then(|| rfc3339(calendar.date(stored.modified_ms))),
         "cas_required": stored.cas_required,
     });
     if let Some(end_ms) = stored.ends_ms {
-        data["expiration"] = Json::from(rfc3339(end_ms));
+        data["expiration"] = Json::from(rfc3339(calendar.date(end_ms)));
     }
     data
 }
@@ -376,7 +383,9 @@ fn end_ms(ctx: &SysContext<'_>, fields: &Fields) -> Result<Option<u64>, Refusal>
             let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
             Ok(Some(now_ms.saturating_add(ttl_ms)))
         }
-        (None, Some(text)) => match parse_moment_ms(text) {
+        (None, Some(text)) => match parse_moment_ms(text)
+            .map(|ms| ctx.txn.calendar().time_ms(Date::from_unix_ms(ms)))
+        {
             Some(end_ms) if end_ms > now_ms => Ok(Some(end_ms)),
             Some(_) => Err(Refusal::field("expiration", "is in the past")),
             None => {

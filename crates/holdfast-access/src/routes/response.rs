@@ -1,7 +1,7 @@
 //! Formats tokens for responses.
 
 use crate::token::{Expiry, State, TokenRecord, WRAPPING_POLICY};
-use holdfast_contract::{AuthReply, FollowUp, Identity, Object, Reply, shown_networks};
+use holdfast_contract::{AuthReply, Calendar, FollowUp, Identity, Object, Reply, shown_networks};
 use holdfast_types::rfc3339;
 use serde_json::{Map, Value as Json};
 
@@ -44,7 +44,9 @@ pub fn add_identity_policies(data: &mut Object, identity: &Identity) {
 }
 
 /// The `data` object of a lookup. Pass an empty `id` if the response must not contain the token.
-pub(super) fn lookup(id: &str, record: &TokenRecord, now_ms: u64) -> Object {
+pub(super) fn lookup(calendar: &Calendar, id: &str, record: &TokenRecord, now_ms: u64) -> Object {
+    let time = |ms| Json::from(rfc3339(calendar.date(ms)));
+    let seconds = |ms| Json::from(calendar.date(ms).unix_s());
     let meta = record
         .meta
         .iter()
@@ -53,7 +55,7 @@ pub(super) fn lookup(id: &str, record: &TokenRecord, now_ms: u64) -> Object {
     let mut data = Object::new();
     let mut put = |key: &str, value: Json| data.insert(key.to_owned(), value);
     put("accessor", record.accessor.as_str().into());
-    put("creation_time", (record.created_ms / 1000).into());
+    put("creation_time", seconds(record.created_ms));
     put("creation_ttl", record.ttl_s.into());
     let (display_name, num_uses) = if record.policies == [WRAPPING_POLICY] {
         // It can be unwrapped once.
@@ -70,23 +72,16 @@ pub(super) fn lookup(id: &str, record: &TokenRecord, now_ms: u64) -> Object {
         "expire_time",
         match record.expiry {
             Expiry::Never | Expiry::WithMount => Json::Null,
-            Expiry::At(end_ms) if record.is_batch() => rfc3339(end_ms).into(),
+            Expiry::At(end_ms) if record.is_batch() => time(end_ms),
             // The last valid millisecond. As in Vault, it is less than the TTL after `issue_time`;
             // Terraform truncates the difference to seconds.
-            Expiry::At(end_ms) => rfc3339(end_ms.saturating_sub(1)).into(),
+            Expiry::At(end_ms) => time(end_ms.saturating_sub(1)),
         },
     );
     put("explicit_max_ttl", record.explicit_max_ttl_s.into());
     put("id", id.into());
-    put("issue_time", rfc3339(record.created_ms).into());
-    put(
-        "meta",
-        if meta.is_empty() {
-            Json::Null
-        } else {
-            Json::Object(meta)
-        },
-    );
+    put("issue_time", time(record.created_ms));
+    put("meta", (!meta.is_empty()).then_some(meta).into());
     put("num_uses", num_uses);
     put("orphan", record.is_orphan().into());
     put("path", record.path.as_str().into());
@@ -109,8 +104,8 @@ pub(super) fn lookup(id: &str, record: &TokenRecord, now_ms: u64) -> Object {
         put("period", record.period_s.into());
     }
     if record.renewed_ms > 0 {
-        put("last_renewal", rfc3339(record.renewed_ms).into());
-        put("last_renewal_time", (record.renewed_ms / 1000).into());
+        put("last_renewal", time(record.renewed_ms));
+        put("last_renewal_time", seconds(record.renewed_ms));
     }
     data
 }

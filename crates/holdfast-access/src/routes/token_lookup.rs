@@ -12,7 +12,7 @@ pub(super) fn calling_token(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply,
         InlineAuth::Caller => "",
         _ => caller.token.expose(ctx.txn),
     };
-    let mut data = response::lookup(id, &own.record, ctx.stamp_ms());
+    let mut data = response::lookup(ctx.txn.calendar(), id, &own.record, ctx.stamp_ms());
     if let Some(identity) = &caller.identity {
         response::add_identity_policies(&mut data, identity);
     }
@@ -36,6 +36,6 @@ pub(super) fn by_accessor(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply
 }
 
 fn other(ctx: &SysContext<'_>, id: &str, valid: &Valid) -> Reply {
-    let data = response::lookup(id, &valid.record, ctx.stamp_ms());
+    let data = response::lookup(ctx.txn.calendar(), id, &valid.record, ctx.stamp_ms());
     response::with_identity(Reply::data(data), &valid.record)
 }

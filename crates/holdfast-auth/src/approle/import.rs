@@ -11,6 +11,7 @@ use crate::short;
 use hmac::{Hmac, KeyInit, Mac};
 use holdfast_contract::{
     Context, Import, MountName, Object, Refusal, Stored, TxnError, check_networks, described,
+    described_with_dates,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -202,7 +203,8 @@ impl SecretIdDescription {
 }
 
 fn put_secret_id(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
-    let (accessor, given) = described::<SecretIdDescription>(data)?.checked(ctx)?;
+    let (accessor, given) =
+        described_with_dates::<SecretIdDescription>(ctx.txn.calendar(), data)?.checked(ctx)?;
     let target = target(ctx, key)?;
     let target = target.ok_or_else(|| Refusal::Invalid("its role has not moved".to_owned()))?;
     let role_key = &target.role.key;

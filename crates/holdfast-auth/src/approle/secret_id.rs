@@ -6,8 +6,8 @@ use crate::requests::names_below;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_contract::{
-    Appended, Call, Context, FormatGate, MountHmac, MountName, Refusal, Reply, RestoreId, Stored,
-    TxnError, check_networks, contains_networks, value_of,
+    Appended, Calendar, Call, Context, FormatGate, MountHmac, MountName, Refusal, Reply, RestoreId,
+    Stored, TxnError, check_networks, contains_networks, value_of,
 };
 use holdfast_contract::{FieldKind, Value};
 use holdfast_types::limits::{TOKEN_META_BYTES_MAX, TOKEN_META_MAX};
@@ -356,7 +356,7 @@ pub(super) fn limited(pairs: Vec<(String, String)>) -> Result<Vec<(String, Strin
     Ok(pairs)
 }
 
-fn shown(accessor: &str, secret_id: &SecretId) -> Reply {
+fn shown(calendar: &Calendar, accessor: &str, secret_id: &SecretId) -> Reply {
     let metadata: Map<String, Json> = secret_id
         .metadata
         .iter()
@@ -366,9 +366,9 @@ fn shown(accessor: &str, secret_id: &SecretId) -> Reply {
         "secret_id_accessor": accessor,
         "secret_id_num_uses": secret_id.uses,
         "secret_id_ttl": secret_id.ttl_s,
-        "creation_time": time_text(secret_id.created_ms),
-        "expiration_time": time_text(secret_id.expires_ms),
-        "last_updated_time": time_text(secret_id.updated_ms),
+        "creation_time": time_text(calendar, secret_id.created_ms),
+        "expiration_time": time_text(calendar, secret_id.expires_ms),
+        "last_updated_time": time_text(calendar, secret_id.updated_ms),
         "metadata": metadata,
         "cidr_list": secret_id.cidrs,
         "token_bound_cidrs": secret_id.token_cidrs,
@@ -376,11 +376,11 @@ fn shown(accessor: &str, secret_id: &SecretId) -> Reply {
 }
 
 /// Formats a time as RFC 3339. 0 stands for never, which Go's clients know as its zero time.
-fn time_text(ms: u64) -> String {
+fn time_text(calendar: &Calendar, ms: u64) -> String {
     if ms == 0 {
         return "0001-01-01T00:00:00Z".to_owned();
     }
-    holdfast_types::rfc3339(ms)
+    holdfast_types::rfc3339(calendar.date(ms))
 }
 
 pub(super) fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -404,7 +404,9 @@ pub(super) fn look_up(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
     let accessor = accessor(ctx, &role, given(call)?)?;
     let found = load(ctx, &role.key, &accessor)?;
     // Vault answers 204 to unknown secret IDs, but 404 to unknown accessors.
-    Ok(found.map_or_else(Reply::none, |found| shown(&accessor, &found)))
+    Ok(found.map_or_else(Reply::none, |found| {
+        shown(ctx.txn.calendar(), &accessor, &found)
+    }))
 }
 
 /// The secret ID with the accessor in the call.
@@ -428,7 +430,7 @@ fn by_accessor<'a>(
 pub(super) fn look_up_accessor(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let role = role::known(ctx, call)?;
     let (accessor, found) = by_accessor(ctx, call, &role)?;
-    Ok(shown(accessor, &found))
+    Ok(shown(ctx.txn.calendar(), accessor, &found))
 }
 
 pub(super) fn destroy(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

@@ -9,6 +9,7 @@ use holdfast_contract::{
     Call, Context, Field, FieldKind, InertFields, Method, MountName, Refusal, Reply, Route, Stored,
     join,
 };
+use holdfast_types::Date;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;
@@ -215,7 +216,7 @@ fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         shown[name] = seconds.saturating_mul(NANOSECONDS).into();
     }
     if let Some(ends_s) = config.rotation.ends_s {
-        let date = holdfast_types::rfc3339(ends_s.saturating_mul(1000));
+        let date = holdfast_types::rfc3339(Date::from_unix_s(ends_s));
         shown["root_password_expiration_date"] = date.into();
     }
     Ok(Reply::json(shown))

@@ -93,7 +93,11 @@ fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
         let mut random = [0; 16];
         ctx.txn.fill_random(&mut random);
         let name = format!("vault-root-{}", holdfast_types::uuid_v4(random));
-        let ends_s = (ctx.stamp_ms() / 1000).saturating_add(config.root_ttl_s());
+        let ends_s = ctx
+            .txn
+            .checked_date(ctx.stamp_ms())?
+            .unix_s()
+            .saturating_add(config.root_ttl_s());
         config.rotation.next = Some((name, ends_s));
         Reply::again()
     };

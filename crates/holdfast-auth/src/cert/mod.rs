@@ -354,7 +354,7 @@ fn accepted(ctx: &mut Context<'_>, roles: &[String]) -> Result<Option<Named>, Re
     let check = Check {
         chain: &ctx.client.certificates,
         crls: &crls,
-        now_ms: ctx.now_ms(),
+        now_ms: ctx.txn.checked_date(ctx.now_ms())?.unix_ms(),
     };
     let Some((name, role)) = check.find(&found).cloned() else {
         return Ok(None);

@@ -183,7 +183,12 @@ pub(super) fn permits(
     let chain = std::sync::Arc::clone(&ctx.client.certificates);
     let known = chain.iter().skip(1).chain(trusted);
     let known = known.chain(&settings.responders);
-    let status = match question(&chain, known, settings, ctx.now_ms() / 1000) {
+    let status = match question(
+        &chain,
+        known,
+        settings,
+        ctx.txn.checked_date(ctx.now_ms())?.unix_s(),
+    ) {
         Some(Question::SelfSigned) => return Ok(true),
         Some(Question::Ask(ask)) => match ctx.lookup(&*ask) {
             Ok(status) => *status,

@@ -67,7 +67,8 @@ pub(super) fn open(ctx: &mut Context<'_>) -> Result<Authority, Refusal> {
     if let Some(known) = ctx.txn.load::<Authority>(&name)? {
         return Ok((*known).clone());
     }
-    let made = Authority::new(time(ctx.stamp_ms() / 1000)?).map_err(failed)?;
+    let made =
+        Authority::new(time(ctx.txn.checked_date(ctx.stamp_ms())?.unix_s())?).map_err(failed)?;
     ctx.txn.store(&name, &made)?;
     Ok(made)
 }

@@ -305,7 +305,7 @@ fn invite(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(Reply::json(json!({
         "code": code.as_str(),
         "ttl": ttl.as_secs(),
-        "expire_time": time_text(device.code_ends_ms),
+        "expire_time": time_text(ctx, device.code_ends_ms),
     })))
 }
 
@@ -378,15 +378,15 @@ fn certify(
         name,
         public_key: presented.certificate.public_key().raw,
         hardware_bound: device.hardware_bound,
-        now_s: ctx.stamp_ms() / 1000,
-        expires_s: device.expires_ms / 1000,
+        now_s: ctx.txn.checked_date(ctx.stamp_ms())?.unix_s(),
+        expires_s: ctx.txn.date(device.expires_ms).unix_s(),
     };
     let authority: Authority = authority::open(ctx)?;
     let certificate = authority.certify(ctx, &subject)?;
     Ok(Reply::json(json!({
         "name": name,
         "certificate": certificate,
-        "expire_time": time_text(device.expires_ms),
+        "expire_time": time_text(ctx, device.expires_ms),
         "hardware_bound": device.hardware_bound,
     })))
 }

@@ -115,9 +115,9 @@ pub(super) fn update(device: &mut Device, call: &Call) -> Result<(), Refusal> {
     device.settings.update(&call.fields)
 }
 
-pub(super) fn time_text(ms: u64) -> Json {
+pub(super) fn time_text(ctx: &Context<'_>, ms: u64) -> Json {
     (ms > 0)
-        .then(|| holdfast_types::rfc3339(ms - ms % 1000))
+        .then(|| holdfast_types::rfc3339(ctx.txn.date(ms).truncated()))
         .into()
 }
 
@@ -137,10 +137,10 @@ fn show(ctx: &mut Context<'_>, name: &str, device: &Device) -> Result<Object, Re
         "state",
         if ends_ms > now_ms { state } else { "expired" }.into(),
     );
-    put("expire_time", time_text(ends_ms));
+    put("expire_time", time_text(ctx, ends_ms));
     put(
         "last_login",
-        last.map_or(Json::Null, |last| time_text(last.at_ms)),
+        last.map_or(Json::Null, |last| time_text(ctx, last.at_ms)),
     );
     put("hardware_bound", device.hardware_bound.into());
     Ok(data)

@@ -70,7 +70,7 @@ pub(super) fn challenge(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Ref
     let given = call.fields.text("endorsement_certificate");
     let certificate = STANDARD.decode(given.unwrap_or_default()).ok();
     let authorities = config(ctx)?.tpm_authorities;
-    let now_s = ctx.now_ms() / 1000;
+    let now_s = ctx.txn.checked_date(ctx.now_ms())?.unix_s();
     let endorsed = certificate.and_then(|der| endorsed_key(&authorities, &der, now_s));
     let endorsed = endorsed.ok_or_else(|| {
         let text = "is not an RSA certificate that one of tpm_authorities in the auth method's configuration has issued";

@@ -85,7 +85,13 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let Some((signer, claims)) = &*verified else {
         return Err(unverified(ctx, "the signature of the JWT is not valid"));
     };
-    let mut proof = claims::check(*signer, claims, name, &role, ctx.now_ms() / 1000)?;
+    let mut proof = claims::check(
+        *signer,
+        claims,
+        name,
+        &role,
+        ctx.txn.checked_date(ctx.now_ms())?.unix_s(),
+    )?;
     let account = authorize(ctx, &config, &role, &proof)?;
     // An account that is created again with the same address must not renew the token.
     proof.subject.clone_from(&account.unique_id);

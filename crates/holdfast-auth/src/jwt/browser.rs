@@ -454,7 +454,7 @@ fn accepted(
     };
     let mut all = more.clone();
     all.extend(claims.clone());
-    check(claims, config, role, nonce, now_s(ctx))
+    check(claims, config, role, nonce, now_s(ctx)?)
         .and_then(|()| check_bounds(&all, role))
         .map_err(|why| refused(ctx, &why))?;
     let ca_pem = &config.discovery_ca_pem;

@@ -112,8 +112,8 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         return Err(refused(ctx, "no key has signed the token"));
     };
     let checked = match &role {
-        Some(role) => check(&claims, &config, role, now_s(ctx)).map(|()| role),
-        None => check_times(&claims, &Role::default(), now_s(ctx))
+        Some(role) => check(&claims, &config, role, now_s(ctx)?).map(|()| role),
+        None => check_times(&claims, &Role::default(), now_s(ctx)?)
             .and(Err("there is no such role of type jwt".to_owned())),
     };
     let role = checked.map_err(|why| match refused(ctx, &why) {
@@ -130,8 +130,8 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     admit(ctx, &config, name, role, &claims)
 }
 
-fn now_s(ctx: &Context<'_>) -> i64 {
-    i64::try_from(ctx.now_ms() / 1000).unwrap_or(i64::MAX)
+fn now_s(ctx: &Context<'_>) -> Result<i64, Refusal> {
+    Ok(ctx.txn.checked_date(ctx.now_ms())?.unix_s().cast_signed())
 }
 
 /// Checks a token that a client sent.

@@ -3,6 +3,7 @@
 use super::{Api, Client, Tenant, error_of, escape, is_unknown, text};
 use crate::http::{Error, Response};
 use crate::not_found;
+use holdfast_types::Date;
 use parking_lot::Mutex;
 use reqwest::Method;
 use serde::Deserialize;
@@ -206,7 +207,7 @@ impl Client<'_> {
     /// # Errors
     /// When Microsoft refuses.
     pub async fn add_secret(&self, id: &str, name: &str, ends_s: u64) -> Result<NewSecret, Error> {
-        let ends = holdfast_types::rfc3339(ends_s.saturating_mul(1000));
+        let ends = holdfast_types::rfc3339(Date::from_unix_s(ends_s));
         let new = json!({ "passwordCredential": { "displayName": name, "endDateTime": ends } });
         let path = format!("/v1.0/applications/{}/addPassword", escape(id));
         let lock = self.lock_of(id);

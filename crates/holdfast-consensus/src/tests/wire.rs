@@ -180,6 +180,7 @@ fn lease_responses() -> [(&'static str, Answer); 3] {
 
 fn pong() -> pb::PingResponse {
     pb::PingResponse {
+        cluster_ms: 0,
         phase: pb::ping_response::Phase::Member.into(),
         wall_ms: 1_700_000_000_000,
         term: 3,

@@ -136,7 +136,7 @@ fn object(tags: &[(String, String)]) -> Json {
 impl Named for Role {
     const ALL: Collection<Self> = Collection::new("role");
 
-    fn show(&self, _: &str) -> Result<Reply, Refusal> {
+    fn show(&self, _: &Context<'_>, _: &str) -> Result<Reply, Refusal> {
         let kind = if self.federates_on_sts {
             Some("iam_user,federation_token")
         } else {

@@ -7,7 +7,7 @@ use crate::support::fields::{ROLE, joined, text};
 use crate::support::storage::Collection;
 use crate::support::{input, object};
 use holdfast_connectors::aws::Task;
-use holdfast_contract::{Call, Context, Field, Object, Refusal, Reply, Stored};
+use holdfast_contract::{Calendar, Call, Context, Field, Object, Refusal, Reply, Stored};
 use holdfast_types::rfc3339_sortable;
 use serde::{Deserialize, Serialize};
 
@@ -102,13 +102,13 @@ impl Static for StaticRole {
         Ok(())
     }
 
-    fn settings(&self, name: &str) -> Object {
+    fn settings(&self, calendar: &Calendar, name: &str) -> Object {
         self.rotation
-            .show_with(&[("name", name), ("username", &self.username)])
+            .show_with(calendar, &[("name", name), ("username", &self.username)])
     }
 
-    fn written(&self, name: &str) -> Reply {
-        Reply::data(self.settings(name))
+    fn written(&self, calendar: &Calendar, name: &str) -> Reply {
+        Reply::data(self.settings(calendar, name))
     }
 
     fn credential(&self, ctx: &Context<'_>, credential: &Credential) -> Object {
@@ -117,7 +117,10 @@ impl Static for StaticRole {
         object::of([
             ("access_key", credential.id.as_str().into()),
             ("secret_key", credential.secret.as_str().into()),
-            ("expiration", rfc3339_sortable(expires_ms).into()),
+            (
+                "expiration",
+                rfc3339_sortable(ctx.txn.date(expires_ms)).into(),
+            ),
             ("ttl", ttl_s.into()),
         ])
     }

@@ -254,7 +254,11 @@ pub(super) fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refu
             }
         }
     } else {
-        let ends_s = (ctx.stamp_ms() / 1000).saturating_add(config.root_ttl_s());
+        let ends_s = ctx
+            .txn
+            .checked_date(ctx.stamp_ms())?
+            .unix_s()
+            .saturating_add(config.root_ttl_s());
         config.next = Some((format!("vault-root-{}", pki::new_id(ctx)), ends_s));
         reply.again = true;
     }

@@ -116,7 +116,7 @@ pub(super) struct Group {
 impl Named for Role {
     const ALL: Collection<Self> = Collection::new("role");
 
-    fn show(&self, _: &str) -> Result<Reply, Refusal> {
+    fn show(&self, _: &Context<'_>, _: &str) -> Result<Reply, Refusal> {
         Ok(Reply::json(json!({
             "application_object_id": self.object_id,
             "azure_roles": self.roles,

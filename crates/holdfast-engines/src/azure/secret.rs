@@ -68,7 +68,7 @@ pub(super) fn credentials(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
     let facts = Facts {
         display_name: "",
         role_name: name,
-        now_ms: ctx.stamp_ms(),
+        now_ms: ctx.txn.date(ctx.stamp_ms()).unix_ms(),
         fill: &|bytes| ctx.txn.fill_random(bytes),
     };
     let name = template::render(NAMES, &facts);
@@ -131,7 +131,11 @@ fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {
     let add = Add {
         application,
         name: secret.name,
-        ends_s: (lease.last_ms / 1000).saturating_add(CLOCK_S),
+        ends_s: ctx
+            .txn
+            .checked_date(lease.last_ms)?
+            .unix_s()
+            .saturating_add(CLOCK_S),
     };
     let added = ask(ctx, &tenant, add)?;
     Ok(object::of([

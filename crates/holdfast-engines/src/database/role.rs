@@ -104,7 +104,7 @@ impl Account {
 impl Named for Role {
     const ALL: Collection<Self> = Collection::new("role");
 
-    fn show(&self, _: &str) -> Result<Reply, Refusal> {
+    fn show(&self, _: &Context<'_>, _: &str) -> Result<Reply, Refusal> {
         let mut reply = Reply::json(json!({
             "db_name": self.connection,
             "creation_statements": self.creation,

@@ -121,9 +121,11 @@ pub(super) fn plan(
         rotation::check_number::<RootRotation>(ctx)?;
     }
     let mut record = known.as_deref().cloned().unwrap_or_default();
-    record.rotation.set_schedule(schedule.clone(), ctx.now_ms());
+    record
+        .rotation
+        .set_schedule(ctx.txn.calendar(), schedule.clone(), ctx.now_ms());
     if has_new_password {
-        record.rotation.restart(ctx.now_ms());
+        record.rotation.restart(ctx.txn.calendar(), ctx.now_ms());
     }
     rotation::store(ctx, name, &record)
 }

@@ -8,7 +8,7 @@ use crate::support::input;
 use crate::support::storage::Collection;
 use holdfast_connectors::database::{Action, System, Task};
 use holdfast_contract::{
-    Appended, Call, Context, Field, FieldKind, FormatGate, Object, Refusal, Reply, Stored,
+    Appended, Calendar, Call, Context, Field, FieldKind, FormatGate, Object, Refusal, Reply, Stored,
 };
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
@@ -190,12 +190,15 @@ impl Static for StaticRole {
         Ok(upstream::with_warning(reply, warning))
     }
 
-    fn settings(&self, _: &str) -> Object {
-        let mut data = self.rotation.show_with(&[
-            ("db_name", &self.connection),
-            ("username", &self.username),
-            ("alternate_username", &self.alternate_username),
-        ]);
+    fn settings(&self, calendar: &Calendar, _: &str) -> Object {
+        let mut data = self.rotation.show_with(
+            calendar,
+            &[
+                ("db_name", &self.connection),
+                ("username", &self.username),
+                ("alternate_username", &self.alternate_username),
+            ],
+        );
         let statements = self.statements.clone();
         data.insert("rotation_statements".to_owned(), statements.into());
         data.insert(
@@ -207,7 +210,7 @@ impl Static for StaticRole {
     }
 
     fn credential(&self, ctx: &Context<'_>, credential: &Credential) -> Object {
-        let mut data = self.rotation.show_with(&[]);
+        let mut data = self.rotation.show_with(ctx.txn.calendar(), &[]);
         self.rotation.show_password(ctx, credential, &mut data);
         data
     }

@@ -308,7 +308,7 @@ impl Account {
         Ok(Reply::json(json!({
             "token": *token.token,
             "expires_at_seconds": token.expires_s,
-            "token_ttl": token.expires_s.saturating_sub(ctx.stamp_ms() / 1000),
+            "token_ttl": token.expires_s.saturating_sub(ctx.txn.checked_date(ctx.stamp_ms())?.unix_s()),
         })))
     }
 }

@@ -102,8 +102,16 @@ fn create(ctx: &mut Context<'_>, lease: &Lease) -> Result<Object, Refusal> {
     let config = config::load(ctx)?;
     let private = PrivateKey::from_pem(&lease.secret);
     let private = private.map_err(|_| Refusal::Internal("the lease has no key"))?;
-    let from_s = (lease.issued_ms / 1000).saturating_sub(CLOCK_S);
-    let to_s = (lease.last_ms / 1000).saturating_add(CLOCK_S);
+    let from_s = ctx
+        .txn
+        .checked_date(lease.issued_ms)?
+        .unix_s()
+        .saturating_sub(CLOCK_S);
+    let to_s = ctx
+        .txn
+        .checked_date(lease.last_ms)?
+        .unix_s()
+        .saturating_add(CLOCK_S);
     let certificate = pki::envelope(ctx, &private, from_s, to_s)?;
     let upload = Upload {
         email: key.email.clone(),

@@ -152,7 +152,7 @@ pub(super) fn object_name(
     let facts = Facts {
         display_name: ctx.caller.map_or("", |caller| &caller.display_name),
         role_name,
-        now_ms: ctx.stamp_ms(),
+        now_ms: ctx.txn.date(ctx.stamp_ms()).unix_ms(),
         fill: &|bytes| ctx.txn.fill_random(bytes),
     };
     let start = render(template, &facts).map_err(|why| Refusal::field("name_template", why))?;

@@ -218,7 +218,7 @@ fn normalise(
 impl Named for Role {
     const ALL: Collection<Self> = Collection::new("role");
 
-    fn show(&self, name: &str) -> Result<Reply, Refusal> {
+    fn show(&self, _: &Context<'_>, name: &str) -> Result<Reply, Refusal> {
         let mut reply = shown(self)?.with("name", name);
         let data = reply.data.get_or_insert_default();
         for (member, field) in [

@@ -6,7 +6,7 @@ use super::record::{Deletion, SecretRecord, VERSIONS_MAX, VersionRecord, Written
 use super::{check_and_set, inherited, merge_patch, names, response, rotation};
 use crate::support::object;
 use crate::support::place::{readable, writable};
-use holdfast_contract::{Call, Context, Object, Refusal, Reply, SecretRead};
+use holdfast_contract::{Calendar, Call, Context, Object, Refusal, Reply, SecretRead};
 use serde_json::Value as Json;
 use std::sync::Arc;
 
@@ -45,8 +45,13 @@ impl RequestedVersion {
     ///
     /// # Errors
     /// [`Refusal::Gone`] when the value is `None`: the version is deleted or destroyed.
-    pub(super) fn answer(&self, member: &str, shown: Option<Object>) -> Result<Reply, Refusal> {
-        let metadata = response::version(&self.secret, self.number, self.version());
+    pub(super) fn answer(
+        &self,
+        calendar: &Calendar,
+        member: &str,
+        shown: Option<Object>,
+    ) -> Result<Reply, Refusal> {
+        let metadata = response::version(calendar, &self.secret, self.number, self.version());
         let gone = shown.is_none();
         let mut data = Object::new();
         data.insert(member.to_owned(), shown.map_or(Json::Null, Json::Object));
@@ -92,7 +97,7 @@ pub fn read_of(ctx: &Context<'_>, path: &str) -> SecretRead {
 pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let requested = RequestedVersion::find(ctx, call)?;
     let value = requested.value(ctx, call)?;
-    let mut reply = requested.answer("data", value)?;
+    let mut reply = requested.answer(ctx.txn.calendar(), "data", value)?;
     let path = readable(call)?;
     let mut read = read_of(ctx, path);
     if let Some(name) = inherited::find(ctx, path)? {
@@ -136,6 +141,7 @@ pub(super) fn merge(
     let latest = secret.version(secret.current).ok_or(Refusal::NotFound)?;
     if !latest.is_readable(ctx.now_ms()) {
         return Err(Refusal::Gone(response::version(
+            ctx.txn.calendar(),
             secret,
             secret.current,
             latest,
@@ -222,6 +228,7 @@ fn add_version(
         .version(secret.current)
         .expect("the version was just added");
     Ok(Reply::data(response::version(
+        ctx.txn.calendar(),
         &secret,
         secret.current,
         added,

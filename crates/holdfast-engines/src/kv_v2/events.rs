@@ -3,7 +3,7 @@
 use super::record::{SecretRecord, WrittenBy};
 use super::response;
 use crate::kv_v1;
-use holdfast_contract::{Events, MountChange, MountEvent, Object, RecordChange};
+use holdfast_contract::{Calendar, Events, MountChange, MountEvent, Object, RecordChange};
 
 pub(super) static EVENTS: Events = Events {
     prefix: "kv-v2",
@@ -12,7 +12,7 @@ pub(super) static EVENTS: Events = Events {
 };
 
 /// Writes of data return the metadata of the new version.
-fn response_to(changed: &[MountChange<'_>]) -> Option<Object> {
+fn response_to(calendar: &Calendar, changed: &[MountChange<'_>]) -> Option<Object> {
     let record = changed.iter().find(|record| is_secret(record))?;
     let secret = record.value::<SecretRecord>()?;
     let adds_version = matches!(
@@ -20,7 +20,7 @@ fn response_to(changed: &[MountChange<'_>]) -> Option<Object> {
         WrittenBy::DataWrite | WrittenBy::DataPatch
     );
     let added = secret.version(secret.current).filter(|_| adds_version)?;
-    Some(response::version(&secret, secret.current, added))
+    Some(response::version(calendar, &secret, secret.current, added))
 }
 
 fn describe(changed: &[MountChange<'_>]) -> Vec<MountEvent> {

@@ -8,7 +8,7 @@ use super::record::{Deletion, REMOVED_AT_ONCE_MAX, SecretRecord, VERSIONS_MAX, V
 use super::rotation::KvRotation;
 use super::{config, custom_metadata, inherited, names, response};
 use crate::kv_v1::{addressable, put_text};
-use holdfast_contract::{Context, Import, Refusal, described};
+use holdfast_contract::{Calendar, Context, Import, Refusal, described, described_with_dates};
 use serde::Deserialize;
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
@@ -160,14 +160,15 @@ fn state(ctx: &mut Context<'_>, key: &str) -> Result<Option<Json>, Refusal> {
     let path = addressable(ctx, "metadata/", key)?;
     Ok(match own(ctx, &path)? {
         Some(secret) if secret.is_imported() => Some(IMPORTED.into()),
-        Some(secret) => Some(response::metadata(&secret)),
+        // A correction of the clocks is no change of the secret.
+        Some(secret) => Some(response::metadata(&Calendar::default(), &secret)),
         None => inherited::find(ctx, &path)?.map(|_| "inherited".into()),
     })
 }
 
 fn put(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
     let path = &addressable(ctx, "metadata/", key)?;
-    let given: Secret = described(data)?;
+    let given: Secret = described_with_dates(ctx.txn.calendar(), data)?;
     let secret = given.record(ctx.stamp_ms())?;
     if let Some(name) = inherited::find(ctx, path)? {
         ctx.txn.delete(&name)?;

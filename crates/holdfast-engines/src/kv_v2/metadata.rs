@@ -33,13 +33,13 @@ pub(super) fn show(ctx: &mut Context<'_>, path: &str) -> Result<Option<Json>, Re
         return Ok(None);
     };
     let last_read = ctx.txn.load::<LastRead>(&names::last_read(ctx, path))?;
-    let mut shown = response::metadata(&secret);
+    let mut shown = response::metadata(ctx.txn.calendar(), &secret);
     // Up to five minutes old: the pipeline writes the times of many reads together.
     if let Some(last_read) = last_read {
-        shown["last_read_time"] = rfc3339_sortable(last_read.at_ms).into();
+        shown["last_read_time"] = rfc3339_sortable(ctx.txn.date(last_read.at_ms)).into();
     }
     if let Some(time_ms) = change_by_ms(&secret) {
-        shown["change_by"] = rfc3339_sortable(time_ms).into();
+        shown["change_by"] = rfc3339_sortable(ctx.txn.date(time_ms)).into();
     }
     Ok(Some(shown))
 }

@@ -3,31 +3,42 @@
 use super::authors::Author;
 use super::record::{Deletion, SecretRecord, VersionRecord};
 use crate::support::object;
-use holdfast_contract::Object;
+use holdfast_contract::{Calendar, Object};
 use holdfast_types::{format_go_duration, rfc3339_sortable};
 use serde_json::{Value as Json, json};
 use std::time::Duration;
 
 /// The metadata of a version, as in responses to reads and writes of data.
-pub(super) fn version(secret: &SecretRecord, number: u64, version: &VersionRecord) -> Object {
+pub(super) fn version(
+    calendar: &Calendar,
+    secret: &SecretRecord,
+    number: u64,
+    version: &VersionRecord,
+) -> Object {
     object::of([
-        ("created_time", rfc3339_sortable(version.created_ms).into()),
+        (
+            "created_time",
+            rfc3339_sortable(calendar.date(version.created_ms)).into(),
+        ),
         ("custom_metadata", custom_metadata(secret)),
-        ("deletion_time", deletion_time(version.deletion).into()),
+        (
+            "deletion_time",
+            deletion_time(calendar, version.deletion).into(),
+        ),
         ("destroyed", version.destroyed.into()),
         ("version", number.into()),
     ])
 }
 
 /// The metadata of a secret with all versions.
-pub(super) fn metadata(secret: &SecretRecord) -> Json {
+pub(super) fn metadata(calendar: &Calendar, secret: &SecretRecord) -> Json {
     let authors = secret.authors.as_ref();
     let versions: Object = secret
         .versions()
         .map(|(number, version)| {
             let shown = json!({
-                "created_time": rfc3339_sortable(version.created_ms),
-                "deletion_time": deletion_time(version.deletion),
+                "created_time": rfc3339_sortable(calendar.date(version.created_ms)),
+                "deletion_time": deletion_time(calendar, version.deletion),
                 "destroyed": version.destroyed,
                 "created_by": authors.and_then(|all| all.creator(number)).map(Author::shown),
                 "deleted_by": authors.and_then(|all| all.deleter(number)).map(Author::shown),
@@ -37,7 +48,7 @@ pub(super) fn metadata(secret: &SecretRecord) -> Json {
         .collect();
     json!({
         "cas_required": secret.cas_required,
-        "created_time": rfc3339_sortable(secret.created_ms),
+        "created_time": rfc3339_sortable(calendar.date(secret.created_ms)),
         "current_metadata_version": secret.metadata_version,
         "current_version": secret.current,
         "custom_metadata": custom_metadata(secret),
@@ -46,7 +57,7 @@ pub(super) fn metadata(secret: &SecretRecord) -> Json {
         "max_versions": secret.max_versions,
         "metadata_cas_required": secret.metadata_cas_required,
         "oldest_version": secret.oldest,
-        "updated_time": rfc3339_sortable(secret.updated_ms),
+        "updated_time": rfc3339_sortable(calendar.date(secret.updated_ms)),
         "versions": versions,
     })
 }
@@ -56,10 +67,10 @@ pub fn duration(nanos: u64) -> String {
     format_go_duration(Duration::from_nanos(nanos))
 }
 
-fn deletion_time(deletion: Deletion) -> String {
+fn deletion_time(calendar: &Calendar, deletion: Deletion) -> String {
     deletion
         .shown_ms()
-        .map(rfc3339_sortable)
+        .map(|ms| rfc3339_sortable(calendar.date(ms)))
         .unwrap_or_default()
 }
 

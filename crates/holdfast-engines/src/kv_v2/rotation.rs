@@ -192,7 +192,7 @@ pub(super) fn exists(ctx: &mut Context<'_>, call: &Call) -> Result<bool, Refusal
 pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let found = load(ctx, call)?.ok_or(Refusal::NotFound)?;
     let mut data = Object::new();
-    found.rotation.show(&mut data);
+    found.rotation.show(ctx.txn.calendar(), &mut data);
     for (field, text) in [
         ("key", &found.key),
         ("password_policy", &found.password_policy),
@@ -234,7 +234,9 @@ pub(super) fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal
         let text = "is required, and must be an HTTPS address, because it receives secrets";
         return Err(Refusal::field("webhook_url", text));
     }
-    record.rotation.update(fields, ctx.now_ms())?;
+    record
+        .rotation
+        .update(ctx.txn.calendar(), fields, ctx.now_ms())?;
     let example = record.choose(ctx, path)?;
     let mut rotated = data::latest(ctx, path)?.unwrap_or_default();
     rotated.insert(record.key.clone(), example.secret.into());

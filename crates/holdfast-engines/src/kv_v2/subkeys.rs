@@ -10,7 +10,11 @@ pub(super) fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
     let depth = depth.unwrap_or(usize::MAX);
     let requested = RequestedVersion::find(ctx, call)?;
     let value = requested.value(ctx, call)?;
-    requested.answer("subkeys", value.map(|value| keys(value, depth)))
+    requested.answer(
+        ctx.txn.calendar(),
+        "subkeys",
+        value.map(|value| keys(value, depth)),
+    )
 }
 
 /// Replaces all values by null. Nested objects keep their keys down to `depth`; empty objects are replaced too.

@@ -187,7 +187,7 @@ pub(super) fn forget_account(ctx: &mut Context<'_>, account: &str) -> Result<(),
 impl Named for Set {
     const ALL: Collection<Self> = Collection::new("library");
 
-    fn show(&self, _: &str) -> Result<Reply, Refusal> {
+    fn show(&self, _: &Context<'_>, _: &str) -> Result<Reply, Refusal> {
         Ok(Reply::json(json!({
             "service_account_names": self.accounts,
             "ttl": self.ttl_s,

@@ -10,6 +10,7 @@ use holdfast_connectors::ldap::Change;
 use holdfast_contract::{
     Call, Context, Field, Lease, LeaseState, NewLease, Object, Refusal, Reply, Stored,
 };
+use holdfast_types::Date;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::cell::Cell;
@@ -69,7 +70,7 @@ pub(super) struct Account {
 impl Named for Role {
     const ALL: Collection<Self> = Collection::new("role");
 
-    fn show(&self, _: &str) -> Result<Reply, Refusal> {
+    fn show(&self, _: &Context<'_>, _: &str) -> Result<Reply, Refusal> {
         Ok(Reply::json(json!({
             "creation_ldif": self.creation,
             "deletion_ldif": self.deletion,
@@ -171,14 +172,18 @@ struct Values<'a> {
 }
 
 impl<'a> Values<'a> {
-    fn new(account: &'a Account, lease: &Lease) -> Self {
+    fn new(account: &'a Account, lease: &Lease, issued: Date) -> Self {
         let expires_ms = lease
             .issued_ms
             .saturating_add(lease.ttl_s.saturating_mul(1000));
         Self {
             account,
-            issued_ms: lease.issued_ms,
-            expires_ms: expires_ms.min(lease.last_ms),
+            issued_ms: issued.unix_ms(),
+            expires_ms: issued.unix_ms().saturating_add(
+                expires_ms
+                    .min(lease.last_ms)
+                    .saturating_sub(lease.issued_ms),
+            ),
         }
     }
 
@@ -247,7 +252,7 @@ pub(super) fn create(
 ) -> Result<Object, Refusal> {
     // The role may have been changed since the lease was committed.
     let role = Role::ALL.load(ctx, &account.role)?.ok_or(Refusal::Denied)?;
-    let values = Values::new(account, lease);
+    let values = Values::new(account, lease, ctx.txn.checked_date(lease.issued_ms)?);
     let changes = values.changes("creation_ldif", &role.creation, Some(&lease.secret))?;
     let mut names: Vec<String> = changes
         .iter()
@@ -275,7 +280,7 @@ pub(super) fn revoke(
         .map_or((&account.deletion, &account.rollback), |role| {
             (&role.deletion, &role.rollback)
         });
-    let values = Values::new(account, lease);
+    let values = Values::new(account, lease, ctx.txn.date(lease.issued_ms));
     let mut changes = Vec::new();
     if matches!(lease.state, LeaseState::Pending | LeaseState::Repeating) {
         // The creation has failed, or it is not known whether it has.

@@ -7,7 +7,9 @@ use crate::rotation::{Credential, Rotating, Rotation};
 use crate::support::fields::{ROLE, flag, joined, text};
 use crate::support::input;
 use crate::support::storage::Collection;
-use holdfast_contract::{Appended, Call, Context, Field, FormatGate, Object, Refusal, Stored};
+use holdfast_contract::{
+    Appended, Calendar, Call, Context, Field, FormatGate, Object, Refusal, Stored,
+};
 use serde::{Deserialize, Serialize};
 
 const OWN_FIELDS: [Field; 5] = [
@@ -152,9 +154,9 @@ impl StaticRole {
         ctx.lookup(&Find { config, accounts }).map(drop)
     }
 
-    fn show_accounts(&self) -> Object {
+    fn show_accounts(&self, calendar: &Calendar) -> Object {
         let alternate = ("alternate_username", self.alternate_username.as_str());
-        let mut data = self.rotation.show_with(&[alternate]);
+        let mut data = self.rotation.show_with(calendar, &[alternate]);
         data.insert("dn".to_owned(), self.dn.as_str().into());
         data
     }
@@ -205,15 +207,15 @@ impl Static for StaticRole {
         self.skipped_import.then_some(self.username.as_str())
     }
 
-    fn settings(&self, _: &str) -> Object {
-        let mut data = self.show_accounts();
+    fn settings(&self, calendar: &Calendar, _: &str) -> Object {
+        let mut data = self.show_accounts(calendar);
         data.insert("username".to_owned(), self.username.as_str().into());
         data.retain(|_, value| !value.is_null());
         data
     }
 
     fn credential(&self, ctx: &Context<'_>, credential: &Credential) -> Object {
-        let mut data = self.show_accounts();
+        let mut data = self.show_accounts(ctx.txn.calendar());
         if credential.id != self.username {
             data.remove("dn");
         }

@@ -90,7 +90,7 @@ impl Validity {
             let text = "Either ttl or not_after should be provided. Both should not be provided in the same request; the role's not_after counts too";
             return Err(Refusal::Invalid(text.to_owned()));
         }
-        let now_s = request_ms(ctx) / 1000;
+        let now_s = request_ms(ctx)? / 1000;
         let mount_max_s = ctx.mount.max_ttl_s();
         let max_s = if role.max_ttl == 0 {
             mount_max_s

@@ -19,7 +19,7 @@ use super::{JOB, request_ms};
 use der::Sequence;
 use der::asn1::Uint;
 use holdfast_contract::{
-    Context, FollowUp, MountName, Refusal, Reply, ScanGuard, SharedStep, Stored,
+    Context, FollowUp, MountName, Refusal, Reply, STAMP_AHEAD_MS_MAX, ScanGuard, SharedStep, Stored,
 };
 use holdfast_types::limits::{RECORD_PLAINTEXT_BYTES_MAX, TXN_BYTES_MAX};
 use serde::{Deserialize, Serialize};
@@ -65,10 +65,17 @@ const NO_PUBLISHER: &str = "no issuer here can sign the revocation list";
 pub(super) struct Revoked {
     /// See [`signer_id`].
     pub(super) signer: String,
-    /// Milliseconds since the Unix epoch.
+    /// A date, in milliseconds since the Unix epoch.
     pub(super) at_ms: u64,
     /// End of the certificate's validity, in seconds since the Unix epoch.
     pub(super) not_after_s: u64,
+}
+
+impl Revoked {
+    /// Clients ignore a revocation whose date is in the future, as one by a wrong clock can be.
+    pub(super) fn date_s(&self, now_ms: u64) -> u64 {
+        self.at_ms.min(now_ms) / 1000
+    }
 }
 
 impl Stored for Revoked {
@@ -92,7 +99,7 @@ impl Kind {
     }
 }
 
-/// The record of a list. Without parts, it only keeps a number.
+/// The record of a list. Without parts, it only keeps a number. Its times are dates.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Head {
     number: u64,
@@ -100,6 +107,16 @@ struct Head {
     /// 0 if the list is outdated.
     next_ms: u64,
     parts: u32,
+}
+
+impl Head {
+    /// Whether its date is none that the cluster has had since the last correction of the clocks.
+    fn predates_correction(&self, ctx: &Context<'_>) -> bool {
+        let changed_ms = ctx.txn.calendar().changed_ms();
+        let [from, to] =
+            [changed_ms, ctx.now_ms() + STAMP_AHEAD_MS_MAX].map(|ms| ctx.txn.date(ms).unix_ms());
+        changed_ms > 0 && !(from..=to).contains(&self.built_ms)
+    }
 }
 
 impl Stored for Head {
@@ -352,25 +369,45 @@ fn try_build(
     publisher: &Publisher<'_>,
 ) -> Result<Option<String>, Refusal> {
     let config = config::load(ctx)?;
-    let now_ms = request_ms(ctx);
+    let now_ms = match request_ms(ctx) {
+        Ok(now_ms) => now_ms,
+        Err(why) => return Ok(Some(format!("the revocation list was not updated: {why}"))),
+    };
     let complete = Kind::Complete.name(ctx, &publisher.signer);
     let base = ctx.txn.load::<Head>(&complete)?;
     let since_ms = match (kind, &base) {
+        (Kind::Delta, Some(base)) if base.predates_correction(ctx) => {
+            return try_build(ctx, Kind::Complete, publisher);
+        }
         (Kind::Delta, Some(base)) => base.built_ms.saturating_sub(DELTA_MARGIN_MS),
         (Kind::Delta, None) => return Ok(None),
         (Kind::Complete, _) => 0,
     };
-    let mut entries = BTreeMap::new();
-    if !config.crl.disable {
+    let (mut entries, entries_max) = (BTreeMap::new(), config.crl_entries_max());
+    // After a jump of time, the list drops nothing unless it would be too long otherwise.
+    let before_jump = ctx
+        .txn
+        .unconfirmed_jump()
+        .map(|jump| ctx.txn.date(jump.from_ms).unix_ms().min(now_ms));
+    for date_ms in before_jump
+        .into_iter()
+        .chain([now_ms])
+        .filter(|_| !config.crl.disable)
+    {
+        if !std::mem::take(&mut entries).is_empty() {
+            tracing::warn!(mount = %ctx.mount.id, "crl is full; dropping expired entries although a jump of time is unconfirmed");
+        }
         let expired_s = EXPIRED_S.max(2 * seconds(&config.crl.expiry));
         let is_wanted = |revoked: &Revoked| {
-            revoked.at_ms >= since_ms && revoked.not_after_s + expired_s > now_ms / 1000
+            revoked.at_ms >= since_ms && revoked.not_after_s + expired_s > date_ms / 1000
         };
         for signer in [DELETED_ISSUER, &publisher.signer] {
             add_revocations(ctx, signer, is_wanted, &mut entries)?;
         }
+        if entries.len() <= entries_max {
+            break;
+        }
     }
-    let entries_max = config.crl_entries_max();
     if entries.len() > entries_max {
         let text = format!(
             "the revocation list was not updated, because it would have more than {entries_max} entries (max_crl_entries); OCSP shows all revocations"
@@ -395,7 +432,7 @@ fn write(
     publisher: &Publisher<'_>,
     entries: &BTreeMap<String, Revoked>,
 ) -> Result<Option<String>, Refusal> {
-    let now_ms = request_ms(ctx);
+    let now_ms = request_ms(ctx)?;
     let name = kind.name(ctx, &publisher.signer);
     let old = ctx.txn.load::<Head>(&name)?;
     let mut number_of = |kind: Kind| -> Result<u64, Refusal> {
@@ -413,7 +450,7 @@ fn write(
     let entry = |(serial, revoked): (&String, &Revoked)| {
         Ok(RevokedCert {
             serial_number: serial_number(serial)?,
-            revocation_date: time(revoked.at_ms / 1000)?,
+            revocation_date: time(revoked.date_s(now_ms))?,
             crl_entry_extensions: None,
         })
     };
@@ -502,7 +539,7 @@ pub(super) fn sign(
 /// Warns about the lists that cannot be built.
 pub(super) fn maintain(ctx: &mut Context<'_>, crl: &CrlConfig) -> Result<bool, Refusal> {
     let authority = authority::load(ctx)?;
-    let now_ms = ctx.now_ms();
+    let now_ms = ctx.txn.checked_date(ctx.now_ms())?.unix_ms();
     let publishers = publishers(&authority)?;
     for issuer in authority.issuers.iter().filter(|_| !crl.disable) {
         let signer = signer_id(&issuer.parsed()?)?;
@@ -513,7 +550,11 @@ pub(super) fn maintain(ctx: &mut Context<'_>, crl: &CrlConfig) -> Result<bool, R
     }
     for publisher in publishers {
         let name = Kind::Complete.name(ctx, &publisher.signer);
-        let end_ms = ctx.txn.load::<Head>(&name)?.map_or(0, |head| head.next_ms);
+        let end_ms = ctx
+            .txn
+            .load::<Head>(&name)?
+            .filter(|head| !head.predates_correction(ctx))
+            .map_or(0, |head| head.next_ms);
         let name = Kind::Delta.name(ctx, &publisher.signer);
         let built_ms = ctx.txn.load::<Head>(&name)?.map_or(0, |head| head.built_ms);
         let delta_ms = built_ms + crl.delta_interval_s() * 1000;

@@ -208,7 +208,7 @@ fn signed(
     let base = fields
         .integer("delta_crl_base_number")
         .filter(|base| *base != -1);
-    let now_s = request_ms(ctx) / 1000;
+    let now_s = request_ms(ctx)? / 1000;
     let content = Content {
         number: number.map_err(|_| Refusal::field("crl_number", "must be 0 or greater"))?,
         base: base

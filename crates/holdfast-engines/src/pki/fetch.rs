@@ -13,7 +13,7 @@ use der::Decode;
 use holdfast_contract::{
     Call, Context, Field, Guard, Handler, Method, Object, Refusal, Reply, Route,
 };
-use holdfast_types::rfc3339_sortable;
+use holdfast_types::{Date, rfc3339_sortable};
 use serde_json::{Value as Json, json};
 use x509_cert::Certificate;
 use x509_cert::ext::pkix::AuthorityKeyIdentifier;
@@ -356,7 +356,7 @@ fn issued(ctx: &mut Context<'_>, call: &Call, authority: &Authority) -> Result<R
     });
     add_authority_key_id(&mut data, &parsed);
     if revoked_ms > 0 {
-        data["revocation_time_rfc3339"] = rfc3339_sortable(revoked_ms).into();
+        data["revocation_time_rfc3339"] = rfc3339_sortable(Date::from_unix_ms(revoked_ms)).into();
     }
     Ok(Reply::json(data))
 }

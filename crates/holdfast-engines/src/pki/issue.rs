@@ -450,7 +450,7 @@ fn finish(
         lease.renewable = false;
         lease.ttl_s = issued
             .not_after_s
-            .saturating_sub(ctx.stamp_ms() / 1000)
+            .saturating_sub(ctx.txn.checked_date(ctx.stamp_ms())?.unix_s())
             .max(1);
         Reply::leased(data, lease)
     } else {

@@ -10,14 +10,14 @@ use super::issue::ISSUER;
 use super::revoke::{self, issuer_of};
 use super::signing::SigningKey;
 use super::x509::{ALGORITHMS, pem};
-use super::{crl, keys, list_or_null, request_ms};
+use super::{crl, keys, list_or_null, revocation_ms};
 use crate::support::fields::{flag, list, secret, text};
 use crate::support::input::{pem_error, updated};
 use holdfast_contract::{
     Call, Context, Field, Fields, Guard, Method, Object, Refusal, Reply, Route,
 };
 use holdfast_keys::{PemKind, pem_blocks};
-use holdfast_types::rfc3339;
+use holdfast_types::{Date, rfc3339};
 use serde_json::json;
 
 pub(super) const DEFAULT: Field = text("default", "ID or name.");
@@ -157,7 +157,7 @@ fn shown(authority: &Authority, issuer: &Issuer) -> Result<Reply, Refusal> {
     data["revoked"] = (issuer.revoked_ms > 0).into();
     if issuer.revoked_ms > 0 {
         data["revocation_time"] = (issuer.revoked_ms / 1000).into();
-        data["revocation_time_rfc3339"] = rfc3339(issuer.revoked_ms).into();
+        data["revocation_time_rfc3339"] = rfc3339(Date::from_unix_ms(issuer.revoked_ms)).into();
     }
     Ok(Reply::json(data))
 }
@@ -317,7 +317,7 @@ fn revoke_issuer(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let issuer = authority.issuer(call.param("issuer_ref"));
     let issuer = issuer.ok_or(Refusal::NotFound)?.clone();
     let certificate = issuer.parsed()?;
-    let now_ms = request_ms(ctx);
+    let now_ms = revocation_ms(ctx);
     for other in &mut authority.issuers {
         if other.id == issuer.id && other.revoked_ms == 0 {
             other.revoked_ms = now_ms;

@@ -83,10 +83,21 @@ const INTERVAL: Duration = Duration::from_secs(10 * 60);
 /// Time until the next part of unfinished work.
 const SOON: Duration = Duration::from_secs(1);
 
-/// The time of a request, in milliseconds since the Unix epoch. All its evaluations get the same, because certificates,
+/// The date of a request, in milliseconds since the Unix epoch. All its evaluations get the same, because certificates,
 /// revocation lists and OCSP responses contain it, and a lookup may sign them.
-fn request_ms(ctx: &mut Context<'_>) -> u64 {
-    *ctx.once("time", |txn| txn.stamp_ms())
+fn request_ms(ctx: &mut Context<'_>) -> Result<u64, Refusal> {
+    let date = ctx.txn.checked_date(ctx.stamp_ms())?;
+    Ok(*ctx.once("time", |_| date.unix_ms()))
+}
+
+/// The date of a revocation, which is recorded also while the date is unknown.
+fn revocation_ms(ctx: &mut Context<'_>) -> u64 {
+    request_ms(ctx).unwrap_or_else(|_| ctx.txn.date(ctx.stamp_ms()).unix_ms())
+}
+
+/// Whether a certificate that seems to have expired certainly has.
+fn is_date_certain(ctx: &Context<'_>) -> bool {
+    ctx.txn.unconfirmed_jump().is_none() && ctx.txn.checked_date(ctx.now_ms()).is_ok()
 }
 
 /// Vault's form of a list that it leaves unset: `null` if it is empty.
@@ -97,7 +108,9 @@ fn list_or_null(list: &[String]) -> serde_json::Value {
 /// Replaces revocation lists before they end, and deletes what has expired.
 fn maintain(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
     let config = config::load(ctx)?;
-    if crl::maintain(ctx, &config.crl)? || tidy::maintain(ctx)? || acme::maintain(ctx)? {
+    if crl::maintain(ctx, &config.crl)?
+        || (is_date_certain(ctx) && (tidy::maintain(ctx)? || acme::maintain(ctx)?))
+    {
         return Ok(Some(SOON));
     }
     let delta = Duration::from_secs(config.crl.delta_interval_s());

@@ -83,7 +83,7 @@ fn respond(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let Some(issuer) = find(&authority, &first.certificate)? else {
         return Ok(failed(Failure::Unauthorized));
     };
-    let now_s = request_ms(ctx) / 1000;
+    let now_s = request_ms(ctx)? / 1000;
     let next_s = Some(seconds(&config.crl.ocsp_expiry)).filter(|expiry| *expiry > 0);
     let next_s = next_s.map(|expiry| now_s + expiry);
     let mut responses = Vec::new();
@@ -171,7 +171,10 @@ fn status(ctx: &mut Context<'_>, issuer: &Issuer, serial: &SerialNumber) -> Resu
     let revoked = revocation(ctx, Some(issuer), &serial_text(serial.as_bytes()))?;
     let (tag, content) = match revoked {
         None => (context(0, false), Vec::new()),
-        Some(revoked) => (context(1, true), der(&moment(revoked.at_ms / 1000)?)?),
+        Some(revoked) => (
+            context(1, true),
+            der(&moment(revoked.date_s(request_ms(ctx)?))?)?,
+        ),
     };
     encoded(Any::new(tag, content))
 }

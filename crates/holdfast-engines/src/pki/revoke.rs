@@ -6,7 +6,7 @@ use super::crl::{self, PAGE, Revoked};
 use super::csr::only_certificate;
 use super::issue::LeaseData;
 use super::x509::{Signed, encoded, not_after_s, serial_from, serial_of};
-use super::{keys, request_ms};
+use super::{is_date_certain, keys, revocation_ms};
 use crate::support::fields::{secret, text};
 use crate::support::listing::{AFTER, LIMIT, limit, page};
 use der::Decode;
@@ -15,7 +15,7 @@ use holdfast_contract::{
     Route, ScanGuard,
 };
 use holdfast_types::limits::LIST_KEYS_MAX;
-use holdfast_types::rfc3339_sortable;
+use holdfast_types::{Date, rfc3339_sortable};
 use serde_json::json;
 use std::collections::BTreeSet;
 use x509_cert::Certificate;
@@ -192,7 +192,7 @@ pub(super) fn revoke_certificate(
     let at_ms = add(ctx, &signer, der, certificate, Some(&mut reply))?;
     reply.data = Reply::json(json!({
         "revocation_time": at_ms / 1000,
-        "revocation_time_rfc3339": rfc3339_sortable(at_ms),
+        "revocation_time_rfc3339": rfc3339_sortable(Date::from_unix_ms(at_ms)),
         "state": "revoked",
     }))
     .data;
@@ -222,10 +222,10 @@ pub(super) fn add(
     }
     let revoked = Revoked {
         signer: signer.to_owned(),
-        at_ms: request_ms(ctx),
+        at_ms: revocation_ms(ctx),
         not_after_s: not_after_s(certificate),
     };
-    if revoked.not_after_s <= revoked.at_ms / 1000 {
+    if revoked.not_after_s <= revoked.at_ms / 1000 && is_date_certain(ctx) {
         warn("the certificate has expired, so it was not added to the revocation list");
         return Ok(revoked.at_ms);
     }
@@ -247,7 +247,14 @@ fn revoke_lease(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {
     let Some(stored) = CERTIFICATES.load(ctx, &serial)? else {
         return Ok(());
     };
-    if stored.not_after_s <= ctx.now_ms() / 1000 {
+    let has_run_out = ctx.txn.has_passed(
+        lease
+            .issued_ms
+            .saturating_add(lease.ttl_s.saturating_mul(1000)),
+    );
+    if stored.not_after_s <= ctx.txn.date(ctx.now_ms()).unix_s()
+        && (has_run_out || is_date_certain(ctx))
+    {
         return Ok(());
     }
     let certificate = encoded(Certificate::from_der(&stored.der))?;

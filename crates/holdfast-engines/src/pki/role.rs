@@ -421,7 +421,7 @@ impl Role {
 impl Named for Role {
     const ALL: Collection<Self> = Collection::new("role");
 
-    fn show(&self, _: &str) -> Result<Reply, Refusal> {
+    fn show(&self, _: &Context<'_>, _: &str) -> Result<Reply, Refusal> {
         let source = if self.uses_csr_serial_number() {
             JSON_CSR
         } else {
@@ -493,7 +493,7 @@ fn replace(ctx: &mut Context<'_>, call: &Call, base: &Role) -> Result<Reply, Ref
     }
     let drops_lease = role.no_store && std::mem::take(&mut role.generate_lease);
     Role::ALL.store(ctx, call.param("name"), &role)?;
-    let reply = role.show(call.param("name"))?;
+    let reply = role.show(ctx, call.param("name"))?;
     Ok(if drops_lease {
         reply.warn("generate_lease was set to false, because no_store is true")
     } else {

@@ -11,8 +11,8 @@ use crate::support::fields::{duration, flag, inert, joined, shown_with, to_objec
 use crate::support::input::updated;
 use crate::support::storage::Singleton;
 use holdfast_contract::{
-    Appended, Call, Context, Field, FieldKind, Fields, FormatGate, InertFields, Method, Refusal,
-    Reply, Route, ScanGuard, Stored,
+    Appended, Calendar, Call, Context, Field, FieldKind, Fields, FormatGate, InertFields, Method,
+    Refusal, Reply, Route, ScanGuard, Stored,
 };
 use holdfast_types::{format_go_duration, parse_duration, rfc3339_sortable};
 use serde::{Deserialize, Serialize};
@@ -221,6 +221,8 @@ impl Stored for Progress {
     }];
 }
 
+const WAITS: &str = "tidy waits, because time has jumped by over a day; if the clocks are right, an operator runs `holdfast write -f sys/clock/confirm`";
+
 const PROGRESS: Singleton<Progress> = Singleton::new("tidy");
 
 impl Progress {
@@ -246,7 +248,7 @@ impl Progress {
     /// Does a limited amount of work.
     fn step(&mut self, ctx: &mut Context<'_>) -> Result<(), Refusal> {
         let settings = &self.settings;
-        let now_s = ctx.now_ms() / 1000;
+        let now_s = ctx.txn.checked_date(ctx.now_ms())?.unix_s();
         let is_old = |end_s: u64| end_s + settings.safety_buffer < now_s;
         let (read, next) = match self.phase {
             Phase::Certificates if settings.tidy_cert_store => {
@@ -312,7 +314,7 @@ impl Progress {
         PROGRESS.store(ctx, self)
     }
 
-    fn shown(&self) -> Result<Json, Refusal> {
+    fn shown(&self, calendar: &Calendar) -> Result<Json, Refusal> {
         let mut data = Json::Object(to_object(&self.settings)?);
         self.inert.show(&INERT, &mut data);
         data["pause_duration"] = pause(&data["pause_duration"]);
@@ -320,7 +322,7 @@ impl Progress {
             if ms == 0 {
                 Json::Null
             } else {
-                rfc3339_sortable(ms).into()
+                rfc3339_sortable(calendar.date(ms)).into()
             }
         };
         data["state"] = match self.phase {
@@ -401,7 +403,7 @@ impl AutoTidy {
 
 fn remove_issuers(ctx: &mut Context<'_>, keep_s: u64) -> Result<(), Refusal> {
     let mut authority = (*authority::load(ctx)?).clone();
-    let now_s = ctx.now_ms() / 1000;
+    let now_s = ctx.txn.checked_date(ctx.now_ms())?.unix_s();
     let mut expired = Vec::new();
     for issuer in &authority.issuers {
         let end_s = not_after_s(&issuer.parsed()?);
@@ -428,12 +430,17 @@ fn start(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         .map(Arc::unwrap_or_clone)
         .filter(Progress::is_running);
     let mut progress = running.unwrap_or_else(|| Progress::new(wanted, now_ms));
-    progress.step(ctx)?;
+    let must_wait = ctx.txn.unconfirmed_jump().is_some();
+    if !must_wait {
+        progress.step(ctx)?;
+    }
     progress.store(ctx)?;
-    if progress.is_running() && now_ms < progress.started_ms + PATIENCE_MS {
+    if !must_wait && progress.is_running() && now_ms < progress.started_ms + PATIENCE_MS {
         return Ok(Reply::again());
     }
-    let mut reply = Reply::none().warn(if progress.is_running() {
+    let mut reply = Reply::none().warn(if must_wait {
+        WAITS
+    } else if progress.is_running() {
         "continues in the background; see tidy-status"
     } else {
         "finished; see tidy-status"
@@ -444,10 +451,10 @@ fn start(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 fn shown_status(ctx: &Context<'_>, progress: Option<&Progress>) -> Result<Reply, Refusal> {
     let mut data = if let Some(progress) = progress {
-        progress.shown()?
+        progress.shown(ctx.txn.calendar())?
     } else {
         // The same fields, without values.
-        let fields = Progress::new(AutoTidy::default(), 0).shown()?;
+        let fields = Progress::new(AutoTidy::default(), 0).shown(ctx.txn.calendar())?;
         let names = fields
             .as_object()
             .into_iter()
@@ -458,7 +465,8 @@ fn shown_status(ctx: &Context<'_>, progress: Option<&Progress>) -> Result<Reply,
     };
     // As in Vault, the interval of auto-tidy counts from the last run of any kind.
     let last_ms = progress.map_or(0, |progress| progress.finished_ms);
-    data["last_auto_tidy_finished"] = rfc3339_sortable(last_ms.max(ctx.mount.created_ms)).into();
+    data["last_auto_tidy_finished"] =
+        rfc3339_sortable(ctx.txn.date(last_ms.max(ctx.mount.created_ms))).into();
     data["internal_backend_uuid"] = ctx.mount.id.to_string().into();
     for name in [
         "message",
@@ -466,6 +474,9 @@ fn shown_status(ctx: &Context<'_>, progress: Option<&Progress>) -> Result<Reply,
         "current_revoked_cert_count",
     ] {
         data[name] = Json::Null;
+    }
+    if ctx.txn.unconfirmed_jump().is_some() {
+        data["message"] = WAITS.into();
     }
     Ok(Reply::json(data))
 }

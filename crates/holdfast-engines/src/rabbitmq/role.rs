@@ -130,7 +130,7 @@ fn map<T: DeserializeOwned + Default>(
 impl Named for Role {
     const ALL: Collection<Self> = Collection::new("role");
 
-    fn show(&self, _: &str) -> Result<Reply, Refusal> {
+    fn show(&self, _: &Context<'_>, _: &str) -> Result<Reply, Refusal> {
         let reply = Reply::json(json!({
             "tags": self.tags, "vhosts": self.vhosts, "vhost_topics": self.topics,
         }));

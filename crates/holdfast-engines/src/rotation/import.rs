@@ -3,7 +3,7 @@
 use super::static_role::Static;
 use super::{Credential, Stage};
 use crate::support::{import, input};
-use holdfast_contract::{Context, Kind, Object, Refusal, described};
+use holdfast_contract::{Context, Kind, Object, Refusal, described_with_dates};
 use serde::Deserialize;
 use serde_json::Value as Json;
 
@@ -36,7 +36,7 @@ pub(crate) fn put<R: Static>(
     name: &str,
     data: &Json,
 ) -> Result<(), Refusal> {
-    let given: Description = described(data)?;
+    let given: Description = described_with_dates(ctx.txn.calendar(), data)?;
     let call = import::call(kind, prefix, name, given.settings)?;
     let username = call.fields.text("username").unwrap_or_default();
     let id = given.key_id.unwrap_or_else(|| username.to_owned());
@@ -53,12 +53,14 @@ pub(crate) fn put<R: Static>(
     let now_ms = ctx.now_ms();
     let rotation = role.rotation_mut();
     // This records the time of creation, so an earlier restore does not make the credential outdated.
-    rotation.update(&call.fields, now_ms)?;
+    rotation.update(ctx.txn.calendar(), &call.fields, now_ms)?;
     rotation.changed_ms = given.changed_ms;
     if given.due_ms > 0 {
         rotation.due_ms = given.due_ms;
     } else if given.changed_ms > 0 {
-        rotation.due_ms = rotation.schedule.next_ms(given.changed_ms, now_ms);
+        rotation.due_ms = rotation
+            .schedule
+            .next_ms(ctx.txn.calendar(), given.changed_ms, now_ms);
     }
     let credential = |secret| Credential {
         id: id.clone(),

@@ -29,7 +29,7 @@ pub(crate) use status::list;
 pub(crate) use steps::{advance, run_due, store};
 
 use crate::support::storage::Collection;
-use holdfast_contract::{Context, Fields, Object, Pause, Refusal, Stored};
+use holdfast_contract::{Calendar, Context, Fields, Object, Pause, Refusal, Stored};
 use safeguards::{GRACE, Safeguards};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -97,7 +97,7 @@ pub(crate) struct Credential {
     pub(crate) secret: String,
 }
 
-/// A credential, and when and how it is changed. Has no `Debug`. All times are milliseconds since the Unix epoch.
+/// A credential, and when and how it is changed. Has no `Debug`. All times are cluster time.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Rotation {
     schedule: Schedule,
@@ -136,16 +136,21 @@ enum Stage {
 
 impl Rotation {
     /// Changes what the fields contain.
-    pub(crate) fn update(&mut self, fields: &Fields, now_ms: u64) -> Result<(), Refusal> {
+    pub(crate) fn update(
+        &mut self,
+        calendar: &Calendar,
+        fields: &Fields,
+        now_ms: u64,
+    ) -> Result<(), Refusal> {
         self.safeguards.update(fields)?;
         let mut schedule = self.schedule.clone();
         schedule.update(fields)?;
-        self.set_schedule(schedule, now_ms);
+        self.set_schedule(calendar, schedule, now_ms);
         Ok(())
     }
 
     /// Replaces the schedule, and plans the next change by it.
-    pub(crate) fn set_schedule(&mut self, schedule: Schedule, now_ms: u64) {
+    pub(crate) fn set_schedule(&mut self, calendar: &Calendar, schedule: Schedule, now_ms: u64) {
         if self.changed_ms == 0 && self.changed_before_ms == 0 {
             self.changed_before_ms = now_ms;
         }
@@ -155,19 +160,19 @@ impl Rotation {
             } else {
                 now_ms
             };
-            self.due_ms = schedule.next_ms(last_ms, now_ms);
+            self.due_ms = schedule.next_ms(calendar, last_ms, now_ms);
         }
         self.schedule = schedule;
     }
 
     /// Starts the schedule again, after the credential was replaced in another way. Abandons a change in progress.
-    pub(crate) fn restart(&mut self, now_ms: u64) {
+    pub(crate) fn restart(&mut self, calendar: &Calendar, now_ms: u64) {
         *self = Self {
             schedule: self.schedule.clone(),
             safeguards: self.safeguards.clone(),
             changed_ms: now_ms,
             changed_before_ms: self.changed_ms,
-            due_ms: self.schedule.next_ms(now_ms, now_ms),
+            due_ms: self.schedule.next_ms(calendar, now_ms, now_ms),
             ..Self::default()
         };
     }
@@ -251,11 +256,11 @@ impl Rotation {
     }
 
     /// The settings and the time of the last change.
-    pub(crate) fn show(&self, data: &mut Object) {
+    pub(crate) fn show(&self, calendar: &Calendar, data: &mut Object) {
         self.schedule.show(data);
         self.safeguards.show(data);
-        let changed =
-            (self.changed_ms > 0).then(|| holdfast_types::rfc3339_sortable(self.changed_ms));
+        let changed = (self.changed_ms > 0)
+            .then(|| holdfast_types::rfc3339_sortable(calendar.date(self.changed_ms)));
         data.insert("last_vault_rotation".to_owned(), changed.into());
     }
 
@@ -267,10 +272,12 @@ impl Rotation {
             // These steps are always soon.
             Stage::Chosen | Stage::Undone => true,
         };
-        if can_wait || !self.is_outdated(ctx) {
-            self.due_ms
-        } else {
+        if !can_wait && self.is_outdated(ctx) {
             ctx.now_ms()
+        } else if !can_wait && self.stage == Stage::Idle {
+            self.schedule.corrected_ms(ctx.txn.calendar(), self.due_ms)
+        } else {
+            self.due_ms
         }
     }
 

@@ -163,7 +163,7 @@ impl Safeguards {
             ca_pem: self.webhook_ca.clone(),
             path,
             event: notice.event,
-            time: holdfast_types::rfc3339_sortable(notice.at_ms),
+            time: holdfast_types::rfc3339_sortable(ctx.txn.date(notice.at_ms)),
         };
         match ctx.lookup(&message) {
             Err(Refusal::Upstream(why)) => {

@@ -3,7 +3,8 @@
 use crate::support::fields::{duration, text};
 use chrono::{DateTime, Utc};
 use croner::Cron;
-use holdfast_contract::{Field, Fields, Object, Refusal};
+use holdfast_contract::{Calendar, Field, Fields, Object, Refusal};
+use holdfast_types::Date;
 use serde::{Deserialize, Serialize};
 use std::str::FromStr;
 
@@ -112,21 +113,37 @@ impl Schedule {
         Ok(Some(schedule))
     }
 
-    /// The first time for a change after the last change and not before now. Milliseconds since the Unix epoch,
-    /// like all times here.
-    pub(super) fn next_ms(&self, rotated_ms: u64, now_ms: u64) -> u64 {
+    /// The first time for a change after the last change and not before now. Cluster time, like all times here.
+    pub(super) fn next_ms(&self, calendar: &Calendar, rotated_ms: u64, now_ms: u64) -> u64 {
         if self.cron.is_empty() {
             let next_ms = rotated_ms.saturating_add(self.period_s.saturating_mul(1000));
             return next_ms.max(now_ms);
         }
         let cron = Cron::from_str(&self.cron).ok();
-        let now = i64::try_from(now_ms).ok();
+        let now = i64::try_from(calendar.date(now_ms).unix_ms()).ok();
         let now = now.and_then(DateTime::<Utc>::from_timestamp_millis);
         let next = cron.zip(now).and_then(|(cron, now)| {
             let next = cron.find_next_occurrence(&now, false).ok()?;
-            u64::try_from(next.timestamp_millis()).ok()
+            Some(
+                calendar.indicated_ms(Date::from_unix_ms(next.timestamp_millis().try_into().ok()?)),
+            )
         });
         next.unwrap_or_else(|| now_ms.saturating_add(YEAR_MS))
+    }
+
+    /// A planned time, or its replacement if a correction of the clocks has moved it off the cron schedule.
+    pub(super) fn corrected_ms(&self, calendar: &Calendar, due_ms: u64) -> u64 {
+        let changed_ms = calendar.changed_ms();
+        if self.cron.is_empty()
+            || !(1..due_ms).contains(&changed_ms)
+            || self
+                .next_ms(calendar, 0, due_ms.saturating_sub(1000))
+                .abs_diff(due_ms)
+                < 1000
+        {
+            return due_ms;
+        }
+        self.next_ms(calendar, 0, changed_ms)
     }
 
     /// Whether the window of a scheduled time has passed.
@@ -154,12 +171,13 @@ mod tests {
 
     #[test]
     fn next_time_follows_period_or_cron() {
+        let mut calendar = Calendar::default();
         let every = Schedule {
             period_s: 60,
             ..Schedule::default()
         };
-        assert_eq!(every.next_ms(1_000, 2_000), 61_000);
-        assert_eq!(every.next_ms(1_000, 90_000), 90_000);
+        assert_eq!(every.next_ms(&calendar, 1_000, 2_000), 61_000);
+        assert_eq!(every.next_ms(&calendar, 1_000, 90_000), 90_000);
         let saturday = Schedule {
             cron: "30 3 * * SAT".to_owned(),
             window_s: 3600,
@@ -167,12 +185,19 @@ mod tests {
         };
         // 1970-01-03 was a Saturday.
         let first_ms = (2 * 24 * 60 + 3 * 60 + 30) * 60_000;
-        assert_eq!(saturday.next_ms(0, 0), first_ms);
+        assert_eq!(saturday.next_ms(&calendar, 0, 0), first_ms);
         assert_eq!(
-            saturday.next_ms(0, first_ms),
+            saturday.next_ms(&calendar, 0, first_ms),
             first_ms + 7 * 24 * 60 * 60_000
         );
         assert!(!saturday.is_missed(first_ms, first_ms + 3_600_000));
         assert!(saturday.is_missed(first_ms, first_ms + 3_600_001));
+        calendar.correct(9_000_000, Date::from_unix_ms(0));
+        for planned_ms in [first_ms, first_ms + 9_000_000] {
+            assert_eq!(
+                saturday.corrected_ms(&calendar, planned_ms),
+                first_ms + 9_000_000
+            );
+        }
     }
 }

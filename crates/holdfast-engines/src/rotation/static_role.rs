@@ -7,7 +7,7 @@ use super::{Credential, GRACE, Rotating, Rotation, SAFEGUARDS, SCHEDULE};
 use crate::support::fields::{joined, text};
 use crate::support::named::Named;
 use crate::support::storage::Collection;
-use holdfast_contract::{Call, Context, Field, Object, Refusal, Reply};
+use holdfast_contract::{Calendar, Call, Context, Field, Object, Refusal, Reply};
 use std::sync::Arc;
 
 /// The fields that all static roles have.
@@ -50,10 +50,10 @@ pub(crate) trait Static: Rotating + Default {
     }
 
     /// The data of a read of the role.
-    fn settings(&self, name: &str) -> Object;
+    fn settings(&self, calendar: &Calendar, name: &str) -> Object;
 
     /// The response to a write that needs no rotation.
-    fn written(&self, _name: &str) -> Reply {
+    fn written(&self, _: &Calendar, _name: &str) -> Reply {
         Reply::none()
     }
 
@@ -69,8 +69,8 @@ pub(crate) trait Static: Rotating + Default {
 impl<R: Static> Named for R {
     const ALL: Collection<Self> = R::RECORDS;
 
-    fn show(&self, name: &str) -> Result<Reply, Refusal> {
-        Ok(Reply::data(self.settings(name)))
+    fn show(&self, ctx: &Context<'_>, name: &str) -> Result<Reply, Refusal> {
+        Ok(Reply::data(self.settings(ctx.txn.calendar(), name)))
     }
 
     fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -78,7 +78,8 @@ impl<R: Static> Named for R {
         let stored = R::RECORDS.load(ctx, name)?;
         let mut role = stored.as_deref().cloned().unwrap_or_default();
         let warning = role.update(call, stored.as_deref())?;
-        role.rotation_mut().update(&call.fields, ctx.now_ms())?;
+        role.rotation_mut()
+            .update(ctx.txn.calendar(), &call.fields, ctx.now_ms())?;
         role.check(ctx, name)?;
         if stored.is_none() {
             super::check_number::<R>(ctx)?;
@@ -86,7 +87,7 @@ impl<R: Static> Named for R {
         }
         let mut reply = if role.is_created() {
             super::store(ctx, name, &role)?;
-            role.written(name)
+            role.written(ctx.txn.calendar(), name)
         } else {
             role.advance(ctx, name)?
         };
@@ -209,9 +210,9 @@ impl<'a> Accounts<'a> {
 
 impl Rotation {
     /// The rotation settings, followed by those of the engine's `texts` that are not empty.
-    pub(crate) fn show_with(&self, texts: &[(&str, &str)]) -> Object {
+    pub(crate) fn show_with(&self, calendar: &Calendar, texts: &[(&str, &str)]) -> Object {
         let mut data = Object::new();
-        self.show(&mut data);
+        self.show(calendar, &mut data);
         for (field, text) in texts.iter().filter(|(_, text)| !text.is_empty()) {
             data.insert((*field).to_owned(), (*text).into());
         }

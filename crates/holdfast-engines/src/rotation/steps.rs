@@ -147,7 +147,9 @@ fn finish<R: Rotating>(ctx: &mut Context<'_>, name: &str, mut record: R) -> Resu
         };
         rotation.ends_ms = now_ms.saturating_add(rotation.safeguards.grace_ms());
     }
-    rotation.due_ms = rotation.schedule.next_ms(now_ms, now_ms);
+    rotation.due_ms = rotation
+        .schedule
+        .next_ms(ctx.txn.calendar(), now_ms, now_ms);
     rotation.notice = rotation.safeguards.notice(Event::Changed, now_ms);
     record.settle(ctx, name, true)?;
     ctx.txn.tally(Tally::Rotated);
@@ -221,7 +223,9 @@ fn step_due<R: Rotating>(ctx: &mut Context<'_>, name: &str, mut record: R) -> Re
         && rotation.schedule.is_missed(rotation.next_ms(ctx), now_ms)
     {
         let rotation = record.rotation_mut();
-        rotation.due_ms = rotation.schedule.next_ms(now_ms, now_ms);
+        rotation.due_ms = rotation
+            .schedule
+            .next_ms(ctx.txn.calendar(), now_ms, now_ms);
     } else {
         return advance(ctx, name, record).map(drop);
     }

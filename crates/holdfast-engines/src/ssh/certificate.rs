@@ -126,7 +126,7 @@ fn certify(
     ctx.txn.fill_random(&mut nonce);
     ctx.txn.fill_random(&mut serial);
     let serial = u64::from_be_bytes(serial);
-    let now_s = ctx.stamp_ms() / 1000;
+    let now_s = ctx.txn.checked_date(ctx.stamp_ms())?.unix_s();
     let from_s = now_s.saturating_sub(role.not_before_duration);
 
     let authority = authority::load(ctx)?;

@@ -6,7 +6,7 @@ use super::role::Role;
 use crate::support::input::check_length;
 use crate::support::named::Named;
 use data_encoding::HEXLOWER;
-use holdfast_contract::{Context, Import, Refusal, described};
+use holdfast_contract::{Context, Import, Refusal, described, described_with_dates};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 use std::net::IpAddr;
@@ -99,7 +99,7 @@ fn put_otp(ctx: &mut Context<'_>, hash: &str, data: &Json) -> Result<(), Refusal
             "must be a SHA-256 hash in hexadecimal",
         ));
     }
-    let given: Password = described(data)?;
+    let given: Password = described_with_dates(ctx.txn.calendar(), data)?;
     check_length("user", &given.user, TEXT_BYTES_MAX)?;
     check_length("role", &given.role, TEXT_BYTES_MAX)?;
     let record = Unused {

@@ -312,7 +312,7 @@ impl Named for Role {
     const ALL: Collection<Self> = Collection::new("role");
 
     /// The role as Vault shows it: lists are texts with commas, and only members that apply.
-    fn show(&self, _: &str) -> Result<Reply, Refusal> {
+    fn show(&self, _: &Context<'_>, _: &str) -> Result<Reply, Refusal> {
         let mut data = to_object(self)?;
         for value in data.values_mut() {
             if let Json::Array(list) = value {

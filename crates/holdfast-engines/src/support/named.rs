@@ -10,7 +10,7 @@ pub(crate) trait Named: Stored {
     const ALL: Collection<Self>;
 
     /// The response to a read.
-    fn show(&self, name: &str) -> Result<Reply, Refusal>;
+    fn show(&self, ctx: &Context<'_>, name: &str) -> Result<Reply, Refusal>;
 
     fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>;
 
@@ -27,7 +27,10 @@ pub(crate) trait Named: Stored {
 
 pub(crate) fn read<R: Named>(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let name = call.param("name");
-    R::ALL.load(ctx, name)?.ok_or(Refusal::NotFound)?.show(name)
+    R::ALL
+        .load(ctx, name)?
+        .ok_or(Refusal::NotFound)?
+        .show(ctx, name)
 }
 
 /// The route that lists the records.

@@ -189,7 +189,7 @@ pub(crate) fn new_name_with(
     let facts = Facts {
         display_name: ctx.caller.map_or("", |caller| &caller.display_name),
         role_name: role,
-        now_ms: ctx.stamp_ms(),
+        now_ms: ctx.txn.date(ctx.stamp_ms()).unix_ms(),
         fill: &|bytes| ctx.txn.fill_random(bytes),
     };
     plain_name(template, &facts, punctuation).map_err(|wrong| wrong.refusal())

@@ -10,7 +10,7 @@ use data_encoding::BASE64;
 use holdfast_contract::{Call, Context, FormatGate, Object, Refusal, Reply};
 use holdfast_keys::der::{read_integers, write_integers};
 use holdfast_keys::{KeyType, PrivateKey, PublicKey};
-use holdfast_types::rfc3339_sortable;
+use holdfast_types::{Date, rfc3339_sortable};
 use serde_json::{Number, Value as Json, json};
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -90,7 +90,7 @@ pub(super) fn backup(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
     let (keys, archive) = entries(ctx, name, &key)?;
     let event = key
         .backup
-        .map(|event| json!({ "time": rfc3339_sortable(event.at_ms), "version": event.version }));
+        .map(|event| json!({ "time": rfc3339_sortable(Date::from_unix_ms(event.at_ms)), "version": event.version }));
     let text = Zeroizing::new(
         json!({
             "policy": {
@@ -172,7 +172,7 @@ fn entry(version: Option<&Version>) -> Result<Json, Refusal> {
     let Some(version) = version else {
         return Ok(entry);
     };
-    entry["time"] = rfc3339_sortable(version.created_ms).into();
+    entry["time"] = rfc3339_sortable(Date::from_unix_ms(version.created_ms)).into();
     entry["creation_time"] = (version.created_ms / 1000).into();
     entry["hmac_key"] = BASE64.encode(version.hmac_key()).into();
     if !version.certificate_chain.is_empty() {

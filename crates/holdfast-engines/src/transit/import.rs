@@ -31,7 +31,7 @@ pub(super) fn wrapping_key(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Ref
         None => {
             let private = new_key::rsa(ctx, KeyType::Rsa4096, "wrapping".to_owned())?;
             let version = Version {
-                created_ms: ctx.stamp_ms(),
+                created_ms: ctx.txn.date(ctx.stamp_ms()).unix_ms(),
                 material: Arc::new(Material::pair(private)?),
                 hmac: Secret::default(),
                 certificate_chain: Vec::new(),

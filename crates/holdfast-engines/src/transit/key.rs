@@ -97,6 +97,7 @@ impl Algorithm {
 /// When something happened to a key, and its latest version then.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Event {
+    /// A date, because backups carry it to other clusters.
     pub(super) at_ms: u64,
     pub(super) version: u32,
 }
@@ -310,6 +311,7 @@ impl PartialEq for Material {
 /// A version of a key.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Version {
+    /// A date, because backups carry it to other clusters.
     pub(super) created_ms: u64,
     pub(super) material: Arc<Material>,
     /// The key for HMACs. Empty for HMAC keys, which use their own, and for managed keys, which have none.

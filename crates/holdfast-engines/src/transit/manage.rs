@@ -8,7 +8,7 @@ use crate::support::storage::Singleton;
 use data_encoding::BASE64;
 use holdfast_contract::{Call, Context, Fields, Import, Object, Refusal, Reply, Stored, described};
 use holdfast_keys::{KeyType, pem};
-use holdfast_types::rfc3339_sortable;
+use holdfast_types::{Date, rfc3339_sortable};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
@@ -233,8 +233,7 @@ pub(super) fn describe(
     if key.imported {
         add("imported_key_allow_rotation", key.allow_rotation.into());
     }
-    let event =
-        |event: Event| json!({ "time": rfc3339_sortable(event.at_ms), "version": event.version });
+    let event = |event: Event| json!({ "time": rfc3339_sortable(Date::from_unix_ms(event.at_ms)), "version": event.version });
     if let Some(backup) = key.backup {
         add("backup_info", event(backup));
     }
@@ -305,7 +304,7 @@ fn describe_version(
         "public_key": public,
         "hybrid_public_key": "",
         "certificate_chain": certificates::chain(&version).trim_end(),
-        "creation_time": rfc3339_sortable(version.created_ms),
+        "creation_time": rfc3339_sortable(Date::from_unix_ms(version.created_ms)),
     });
     if let Some(managed) = managed {
         shown["managed_key_name"] = managed.as_str().into();

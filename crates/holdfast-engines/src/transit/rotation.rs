@@ -10,6 +10,7 @@ use holdfast_contract::{
     Call, Context, Job, JobFn, MountName, Refusal, Reply, RotationStatus, ScanGuard, Stored,
 };
 use holdfast_keys::{MlDsaKey, PrivateKey, PublicKey};
+use holdfast_types::Date;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -83,7 +84,7 @@ pub(super) fn add_version(
         ctx.txn.fill_random(&mut hmac.0);
     }
     let version = Version {
-        created_ms: ctx.stamp_ms(),
+        created_ms: ctx.txn.date(ctx.stamp_ms()).unix_ms(),
         material: Arc::new(material),
         hmac,
         certificate_chain: Vec::new(),
@@ -104,7 +105,12 @@ pub(super) fn schedule(
 ) -> Result<(), Refusal> {
     unschedule(ctx, name, key)?;
     if key.auto_rotate_s > 0 {
-        key.rotate_at_ms = created_ms.saturating_add(key.auto_rotate_s.saturating_mul(1000));
+        let from_ms = ctx
+            .txn
+            .calendar()
+            .time_ms(Date::from_unix_ms(created_ms))
+            .min(ctx.stamp_ms());
+        key.rotate_at_ms = from_ms.saturating_add(key.auto_rotate_s.saturating_mul(1000));
         let entry = due_name(ctx, key.rotate_at_ms, name);
         ctx.txn.store(&entry, &Due)?;
     }
@@ -171,7 +177,7 @@ fn rotate_due(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
         };
         let mut key = (*found).clone();
         if key.soft_deleted || key.imported && !key.allow_rotation {
-            schedule(ctx, name, &mut key, now_ms)?;
+            schedule(ctx, name, &mut key, ctx.txn.date(now_ms).unix_ms())?;
             KEYS.store(ctx, name, &key)?;
             continue;
         }
@@ -219,7 +225,7 @@ pub(super) fn list(ctx: &mut Context<'_>) -> Result<Vec<RotationStatus>, Refusal
 /// What happened now to the latest version of a key.
 pub(super) fn event(ctx: &Context<'_>, key: &Key) -> Event {
     Event {
-        at_ms: ctx.stamp_ms(),
+        at_ms: ctx.txn.date(ctx.stamp_ms()).unix_ms(),
         version: key.latest,
     }
 }

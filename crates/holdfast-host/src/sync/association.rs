@@ -2,7 +2,7 @@
 
 use super::copy::{self, Copy, Status};
 use super::{ASSOCIATIONS_MAX, NAME, NAMESPACES_MAX, destination, root, source, used};
-use holdfast_barrier::{Name, ScanGuard, Stored, Txn, TxnError};
+use holdfast_barrier::{Calendar, Name, ScanGuard, Stored, Txn, TxnError};
 use holdfast_contract::{
     Call, Field, MountEntry, Object, Refusal, Reply, Route, SysContext, SysMethod, mounts,
 };
@@ -224,7 +224,7 @@ impl Association {
         }
     }
 
-    fn show(&self, path: &str) -> Json {
+    fn show(&self, calendar: &Calendar, path: &str) -> Json {
         let status = |copy: &Copy| match copy.status {
             Status::Pending => "PENDING",
             Status::Synced => "SYNCED",
@@ -242,7 +242,7 @@ impl Association {
             "accessor": self.accessor,
             "secret_name": self.path,
             "sync_status": self.status(),
-            "updated_at": rfc3339_sortable(self.updated_ms),
+            "updated_at": rfc3339_sortable(calendar.date(self.updated_ms)),
             "path": path,
             "version": self.version,
             "error": self.error,
@@ -393,7 +393,7 @@ fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
             continue;
         };
         let key = format!("{}/{}", association.accessor, association.path);
-        associated.insert(key, association.show(&path));
+        associated.insert(key, association.show(ctx.txn.calendar(), &path));
     }
     Ok(answer(&id, associated))
 }
@@ -429,7 +429,7 @@ fn set(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         store(ctx, &association)?;
     }
     let key = format!("{}/{path}", association.accessor);
-    let shown = association.show(&format!("{}{path}", mount.path));
+    let shown = association.show(ctx.txn.calendar(), &format!("{}{path}", mount.path));
     Ok(Reply {
         again,
         reads: vec![source::read_of(ctx, &mount, &path)?],
@@ -463,7 +463,7 @@ fn remove(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     }
     forget(ctx, &association)?;
     let key = format!("{}/{path}", association.accessor);
-    let mut shown = association.show(&wanted);
+    let mut shown = association.show(ctx.txn.calendar(), &wanted);
     shown["sync_status"] = "UNSYNCED".into();
     Ok(Reply {
         warnings,
@@ -505,7 +505,7 @@ fn destinations(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal>
             let id = format!("{}/{}", association.kind, association.destination);
             let shown = json!({
                 "type": association.kind, "name": association.destination,
-                "sync_status": association.status(), "updated_at": rfc3339_sortable(association.updated_ms),
+                "sync_status": association.status(), "updated_at": rfc3339_sortable(ctx.txn.date(association.updated_ms)),
             });
             found.insert(id, shown);
         }

@@ -5,7 +5,9 @@ use super::destination::{self, Destination};
 use super::{names, source};
 use data_encoding::HEXLOWER;
 use holdfast_connectors::secret_store::{Action, Content, Error, SecretStore};
-use holdfast_contract::{BoxFuture, Lookup, LookupError, Object, Refusal, SysContext, Work};
+use holdfast_contract::{
+    BoxFuture, Calendar, Lookup, LookupError, Object, Refusal, SysContext, Work,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use sha2::{Digest, Sha256};
@@ -72,11 +74,13 @@ impl Copy {
     }
 
     /// Whether Holdfast left it like this.
-    fn is_own(&self, mark: &str) -> bool {
+    fn is_own(&self, calendar: &Calendar, mark: &str) -> bool {
         let is_during_write = || {
             let changed = OffsetDateTime::parse(mark, &Rfc3339).ok();
             let changed_s = changed.and_then(|time| u64::try_from(time.unix_timestamp()).ok());
-            changed_s.is_some_and(|s| (s * 1000).abs_diff(self.writing_ms) <= WRITE_MS_MAX)
+            changed_s.is_some_and(|s| {
+                (s * 1000).abs_diff(calendar.date(self.writing_ms).unix_ms()) <= WRITE_MS_MAX
+            })
         };
         let is_written = || !self.writing.is_empty() && (mark == self.writing || is_during_write());
         let is_before = !mark.is_empty() && mark == self.written_before;
@@ -246,7 +250,7 @@ pub(super) fn update(
             copy.set(Status::Conflict, "another secret is copied to this name");
         } else if copy.is_current(&mark, &one.hash) {
             copy.confirm(mark, &one.hash);
-        } else if !force && !copy.is_own(&mark) {
+        } else if !force && !copy.is_own(ctx.txn.calendar(), &mark) {
             copy.keep(&mark);
         } else if copy.known == mark && copy.writing == one.hash && is_recent {
             ready.push(one);
@@ -388,7 +392,7 @@ pub(super) fn delete_all(
         if mark.is_empty() {
             continue;
         }
-        if !force && !copy.is_own(&mark) {
+        if !force && !copy.is_own(ctx.txn.calendar(), &mark) {
             let text = format!(
                 "somebody else has changed the copy {:?}; delete it with \"force\", or keep it",
                 copy.name
@@ -431,7 +435,7 @@ mod tests {
             ("old", "new", "2026-01-01T00:00:10Z", true),
             ("old", "new", "2026-01-01T00:02:00Z", false),
         ] {
-            let is_own = copy(known, "", writing).is_own(mark);
+            let is_own = copy(known, "", writing).is_own(&Calendar::default(), mark);
             assert_eq!(is_own, expected, "{known} {writing} {mark}");
         }
     }
@@ -441,10 +445,18 @@ mod tests {
         let mut copy = copy("old", "old", "");
         copy.announce("old".to_owned(), "new", 1);
         copy.announce("old".to_owned(), "newer", 2);
-        assert!(copy.is_own("new") && copy.is_own("newer") && !copy.is_own("x"));
-        assert!(!copy.is_own(""));
+        assert!(
+            copy.is_own(&Calendar::default(), "new")
+                && copy.is_own(&Calendar::default(), "newer")
+                && !copy.is_own(&Calendar::default(), "x")
+        );
+        assert!(!copy.is_own(&Calendar::default(), ""));
         copy.confirm("newer".to_owned(), "newer");
-        assert!(copy.is_own("newer") && !copy.is_own("new") && !copy.is_own("old"));
+        assert!(
+            copy.is_own(&Calendar::default(), "newer")
+                && !copy.is_own(&Calendar::default(), "new")
+                && !copy.is_own(&Calendar::default(), "old")
+        );
     }
 
     #[test]

@@ -133,7 +133,11 @@ pub(super) fn redeem(
         )));
     };
     let mut key = (*known).clone();
-    if key.0.redeem(code, txn.stamp_ms()) != Redeemed::Accepted {
+    if key
+        .0
+        .redeem(code, txn.checked_date(txn.stamp_ms())?.unix_ms())
+        != Redeemed::Accepted
+    {
         return Err(Refusal::WrongCode {
             entity: Some((namespace, entity.to_owned())),
         });

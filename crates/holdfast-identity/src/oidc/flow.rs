@@ -258,7 +258,7 @@ fn new_code(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
             return Ok(failure("max_age_violation", text).reply());
         }
         // The code's hash authenticates this third part, which becomes `auth_time`.
-        given = format!("{given}.{}", record.created_ms / 1000);
+        given = format!("{given}.{}", ctx.txn.date(record.created_ms).unix_s());
     }
     code.hash = ctx
         .txn
@@ -495,13 +495,13 @@ fn issue(
     identity: &Identity,
     issuer: &str,
 ) -> Result<Reply, Refusal> {
-    let mut access = claims(ctx, identity, issuer, (issuer, client.access_token_ttl_s));
+    let mut access = claims(ctx, identity, issuer, (issuer, client.access_token_ttl_s))?;
     access.insert("client_id".to_owned(), client.id.as_str().into());
     access.insert("scope".to_owned(), code.scopes.join(" ").into());
     access.insert("jti".to_owned(), random_text(ctx, 22).into());
     let access = sign_token(ctx, &client.key, ACCESS_TOKEN, &access)?;
 
-    let mut id = claims(ctx, identity, issuer, (&client.id, client.id_token_ttl_s));
+    let mut id = claims(ctx, identity, issuer, (&client.id, client.id_token_ttl_s))?;
     id.extend(of_scopes(ctx, &code.scopes, identity)?);
     id.insert("at_hash".to_owned(), key.half_hash(&access).into());
     id.insert("c_hash".to_owned(), key.half_hash(given).into());
@@ -526,7 +526,7 @@ fn of_scopes(
     scopes: &[String],
     identity: &Identity,
 ) -> Result<Object, Refusal> {
-    let now_s = ctx.stamp_ms() / 1000;
+    let now_s = ctx.txn.checked_date(ctx.stamp_ms())?.unix_s();
     let mut claims = Object::new();
     let mut left = template::CLAIMS_BYTES_MAX;
     for name in scopes {

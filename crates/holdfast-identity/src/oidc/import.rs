@@ -10,7 +10,8 @@ use super::signature::{Algorithm, Pair, PublicKey, generate};
 use super::tokens::{self, Role, is_origin};
 use crate::import::{as_write, check_id};
 use crate::store::new_id;
-use holdfast_contract::{Object, Refusal, SysContext, SysImport, described};
+use holdfast_contract::{Object, Refusal, SysContext, SysImport, described, described_with_dates};
+use holdfast_types::Date;
 use serde::Deserialize;
 use serde_json::Value as Json;
 use zeroize::Zeroizing;
@@ -147,7 +148,7 @@ fn key_pair(
 }
 
 fn put_key(ctx: &mut SysContext<'_>, name: &str, data: &Json) -> Result<(), Refusal> {
-    let given: KeyDescription = described(data)?;
+    let given: KeyDescription = described_with_dates(ctx.txn.calendar(), data)?;
     let call = as_write(keys::ROUTES, "oidc/key/{name}", name, given.fields)?;
     let algorithm = keys::algorithm(call.fields.text("algorithm").unwrap_or_default())?;
     if given.retired.len() > RETIRED_MAX {
@@ -166,7 +167,7 @@ fn put_key(ctx: &mut SysContext<'_>, name: &str, data: &Json) -> Result<(), Refu
                 algorithm,
                 public,
             },
-            *until_ms,
+            ctx.txn.calendar().time_ms(Date::from_unix_ms(*until_ms)),
         ));
     }
     let (current, current_private) = key_pair(ctx, "current", &given.current, algorithm)?;

@@ -381,12 +381,13 @@ pub(crate) fn verify_token(
         return Ok(None);
     };
     let now_ms = ctx.now_ms();
+    let now_s = ctx.txn.checked_date(now_ms)?.unix_s();
     let expires = claims.get("exp").and_then(Json::as_u64);
     let is = |name: &str, value: &str| header.get(name).and_then(Json::as_str) == Some(value);
     // The ID tokens of a migrated Vault have no type.
     let has_kind =
         is("typ", kind) || kind == super::tokens::ID_TOKEN && !header.contains_key("typ");
-    if !has_kind || expires.is_none_or(|expires| expires <= now_ms / 1000) {
+    if !has_kind || expires.is_none_or(|expires| expires <= now_s) {
         return Ok(None);
     }
     for name in names {

@@ -340,8 +340,8 @@ fn create(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let issuer = base_url(ctx)?;
     let ttl_s = role.ttl_s.min(key.verification_ttl_s);
     let audience = (role.client_id.as_str(), ttl_s);
-    let mut claims = claims(ctx, identity, &issuer, audience);
-    let now_s = ctx.stamp_ms() / 1000;
+    let mut claims = claims(ctx, identity, &issuer, audience)?;
+    let now_s = ctx.txn.checked_date(ctx.stamp_ms())?.unix_s();
     let mut left = template::CLAIMS_BYTES_MAX;
     claims.extend(template::render(
         &role.template,
@@ -361,8 +361,8 @@ pub(crate) fn claims(
     identity: &Identity,
     issuer: &str,
     (audience, ttl_s): (&str, u64),
-) -> Object {
-    let now_s = ctx.stamp_ms() / 1000;
+) -> Result<Object, Refusal> {
+    let now_s = ctx.txn.checked_date(ctx.stamp_ms())?.unix_s();
     let mut claims = Object::new();
     let mut put = |name: &str, value: Json| claims.insert(name.to_owned(), value);
     put("iss", issuer.into());
@@ -371,7 +371,7 @@ pub(crate) fn claims(
     put("iat", now_s.into());
     put("exp", now_s.saturating_add(ttl_s).into());
     put("namespace", namespace_text(ctx.namespace).into());
-    claims
+    Ok(claims)
 }
 
 fn introspect(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {

@@ -3,7 +3,9 @@
 use super::contention::Contention;
 use super::{Base, migration, outbound};
 use futures::TryFutureExt as _;
-use holdfast_barrier::{BeginError, CommitError, Committed, Contended, Freshness, Txn};
+use holdfast_barrier::{
+    BeginError, ClockStatus, CommitError, Committed, Contended, Freshness, Txn,
+};
 use holdfast_contract::{
     Client, Lookups, MountEntry, Purpose, Refusal, SysContext, Work, mounts, namespaces,
 };
@@ -164,6 +166,10 @@ impl Base {
         }
         tracing::error!(error = %fault, "storage failed");
         Refusal::Internal("storage")
+    }
+
+    pub(crate) fn clock_status(&self) -> Result<ClockStatus, Refusal> {
+        self.barrier.clock_status().map_err(|why| self.fault(&why))
     }
 
     pub(crate) async fn back_off(&self, attempt: u32) {

@@ -6,8 +6,8 @@ use crate::base::Base;
 use holdfast_audit::Devices;
 use holdfast_barrier::Barrier;
 use holdfast_contract::{Client, Refusal};
-use holdfast_types::NodeId;
 use holdfast_types::rfc3339;
+use holdfast_types::{Date, NodeId};
 use holdfast_wire::{AnsweringNode, response};
 use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
@@ -105,7 +105,9 @@ impl OwnState {
         devices: &Devices,
     ) -> Result<Json, Refusal> {
         let time = |seconds: Option<i64>| {
-            Some(rfc3339(u64::try_from(seconds?).ok()?.saturating_mul(1000)))
+            Some(rfc3339(Date::from_unix_ms(
+                u64::try_from(seconds?).ok()?.saturating_mul(1000),
+            )))
         };
         let (certificates, report) = (self.certificates(), self.report.lock().clone());
         let read_ms = self.metrics_read_ms.load(Ordering::Relaxed);
@@ -126,7 +128,7 @@ impl OwnState {
             node_id: id.0,
             data_format: view.format().map_err(|why| base.fault(&why))?,
             cluster_time_ahead_ms: Some(view.position().time_ms.saturating_sub(wall_ms)),
-            metrics_read_time: (read_ms > 0).then(|| rfc3339(read_ms)),
+            metrics_read_time: (read_ms > 0).then(|| rfc3339(Date::from_unix_ms(read_ms))),
             peer_certificate_expires: time(certificates.peer),
             api_certificate_expires: time(certificates.api),
             ca_certificate_expires: time(certificates.authority),

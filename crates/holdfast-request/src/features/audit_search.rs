@@ -14,7 +14,7 @@ use holdfast_contract::{
     Field, FieldKind, Fields, Guard, Method, NodeAction, Operation, Refusal, Reply, Route,
 };
 use holdfast_types::rfc3339;
-use holdfast_types::{NodeId, parse_duration};
+use holdfast_types::{Date, NodeId, parse_duration};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -242,14 +242,14 @@ fn merged(answers: Vec<(NodeId, Result<Found, String>)>, limit: usize) -> Json {
     json!({
         "records": shown,
         "complete": gaps.is_empty() && stopped_ms.is_none(),
-        "searched_since": stopped_ms.map(rfc3339),
+        "searched_since": stopped_ms.map(Date::from_unix_ms).map(rfc3339),
         "gaps": gaps,
     })
 }
 
 fn shown(node: NodeId, event: Event) -> Json {
     json!({
-        "time": rfc3339(event.time_ms),
+        "time": rfc3339(Date::from_unix_ms(event.time_ms)),
         "node": node.0,
         "request_id": event.id,
         "operation": event.operation,

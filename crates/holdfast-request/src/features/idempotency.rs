@@ -135,7 +135,7 @@ impl Idempotent {
             id.is_some_and(|id| id.parse().is_ok_and(|id| !mounts::BUILTIN.contains(&id)))
         });
         Ok(Reply {
-            data: (self.events.response)(&MountChange::all(&txn, &changes.records)),
+            data: (self.events.response)(txn.calendar(), &MountChange::all(&txn, &changes.records)),
             ..Reply::none()
         })
     }

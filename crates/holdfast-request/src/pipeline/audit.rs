@@ -118,7 +118,7 @@ impl Core {
             trail.policy_result = Some(seen.policy_result.clone());
             for at in 0..trail.copies.len() {
                 let Copy { hasher, device, .. } = &trail.copies[at];
-                trail.copies[at].record = self.record(trail, seen, hasher, device.entry());
+                trail.copies[at].record = self.record(txn, trail, seen, hasher, device.entry());
             }
         }
         if seen.request.path.as_str().starts_with("sys/audit/") && when.refusal().is_none() {
@@ -172,7 +172,7 @@ impl Core {
             Ok(devices) => {
                 let copies = devices.iter().map(|device| {
                     let hasher = Hasher::new(txn.audit_key(), &device.entry().accessor);
-                    let record = self.record(trail, seen, &hasher, device.entry());
+                    let record = self.record(txn, trail, seen, &hasher, device.entry());
                     Copy {
                         device: Arc::clone(device),
                         hasher,
@@ -215,7 +215,14 @@ impl Core {
         }
     }
 
-    fn record(&self, trail: &Trail, seen: &Seen<'_>, hasher: &Hasher, device: &Entry) -> Record {
+    fn record(
+        &self,
+        txn: &Txn,
+        trail: &Trail,
+        seen: &Seen<'_>,
+        hasher: &Hasher,
+        device: &Entry,
+    ) -> Record {
         let mount = seen.mount.as_deref().map(|mount| Mount {
             path: &mount.path,
             kind: &mount.kind,
@@ -233,7 +240,7 @@ impl Core {
                 metadata: &token.meta,
                 is_batch: token.is_batch(),
                 ttl_s: token.ttl_s,
-                created_ms: Some(token.created_ms),
+                created_ms: Some(txn.date(token.created_ms).unix_ms()),
                 uses: token.num_uses,
             }),
             policy_result: Some(&seen.policy_result),
@@ -258,7 +265,7 @@ impl Core {
             }
             self.devices.admit(entry)?;
             let hasher = Hasher::new(txn.audit_key(), &entry.accessor);
-            let line = self.record(trail, seen, &hasher, entry);
+            let line = self.record(txn, trail, seen, &hasher, entry);
             let line = line.request_line(None, self.barrier().environment().wall_ms());
             let node = self.barrier().replica().status().node;
             let known = newest(&mut self.base.begin_local()?)?;

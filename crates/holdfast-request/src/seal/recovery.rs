@@ -21,7 +21,7 @@ pub(crate) fn recovery_plan(base: &Base) -> Result<Reply, Refusal> {
         "plan": plan.id,
         "node_id": plan.node.0,
         "last_index": plan.last_index,
-        "last_time": rfc3339(plan.time_ms),
+        "last_time": rfc3339(base.clock_status()?.calendar.date(plan.time_ms)),
         "members": members,
         "approvals": approved.count,
         "required": approved.required,

@@ -11,7 +11,7 @@ use holdfast_contract::{
     Call, Field, Fields, MountEntry, Object, Operation, Refusal, Route, Run, SysContext, SysImport,
     decode, described, join, mounts, route_call,
 };
-use holdfast_types::{CanonPath, rfc3339};
+use holdfast_types::{CanonPath, Date, rfc3339};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
@@ -299,10 +299,13 @@ fn put_policy(ctx: &mut SysContext<'_>, key: &str, data: &Json) -> Result<(), Re
     }
     let mut body = Object::new();
     if policy.expires_ms != 0 {
-        if policy.expires_ms <= ctx.stamp_ms() {
+        if policy.expires_ms <= ctx.txn.date(ctx.stamp_ms()).unix_ms() {
             return remove_policy(ctx, key);
         }
-        body.insert("expiration".to_owned(), rfc3339(policy.expires_ms).into());
+        body.insert(
+            "expiration".to_owned(),
+            rfc3339(Date::from_unix_ms(policy.expires_ms)).into(),
+        );
     }
     let stored = policies::load(ctx.txn, ctx.namespace, &name)?;
     body.insert(

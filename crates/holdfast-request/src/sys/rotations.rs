@@ -2,7 +2,8 @@
 
 use holdfast_access::{Capability, acl_of_caller};
 use holdfast_contract::{
-    Call, MountEntry, Refusal, Reply, RotationStatus, Route, SysContext, SysMethod, mounts,
+    Calendar, Call, MountEntry, Refusal, Reply, RotationStatus, Route, SysContext, SysMethod,
+    mounts,
 };
 use holdfast_types::CanonPath;
 use holdfast_types::rfc3339;
@@ -26,15 +27,15 @@ fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
         for status in list(&mut ctx.confined_to(&mount))? {
             let path = format!("{}{}", mount.path, status.read_path);
             if CanonPath::parse(&path).is_ok_and(|path| acl.allows(&path, Capability::Read)) {
-                shown.push(show(&mount, &status));
+                shown.push(show(ctx.txn.calendar(), &mount, &status));
             }
         }
     }
     Ok(Reply::json(json!({ "rotations": shown })))
 }
 
-fn show(mount: &MountEntry, status: &RotationStatus) -> Json {
-    let time = |at_ms: u64| (at_ms > 0).then(|| rfc3339(at_ms));
+fn show(calendar: &Calendar, mount: &MountEntry, status: &RotationStatus) -> Json {
+    let time = |at_ms: u64| (at_ms > 0).then(|| rfc3339(calendar.date(at_ms)));
     json!({
         "path": format!("{}{}", mount.path, status.read_path),
         "rotate_path": format!("{}{}", mount.path, status.rotate_path),

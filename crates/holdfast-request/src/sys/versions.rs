@@ -86,7 +86,7 @@ fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let (mut keys, mut info) = (Vec::<String>::new(), Object::new());
     for (version, installed_ms) in versions {
         let shown = json!({
-            "timestamp_installed": rfc3339(installed_ms),
+            "timestamp_installed": rfc3339(ctx.txn.date(installed_ms)),
             "previous_version": keys.last(),
             "build_date": "",
         });

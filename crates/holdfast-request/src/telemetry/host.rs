@@ -1,7 +1,7 @@
 //! The machine of a node, for `sys/host-info`. What the system does not tell is null.
 
 use super::process::seconds;
-use holdfast_types::rfc3339_sortable;
+use holdfast_types::{Date, rfc3339_sortable};
 use serde_json::{Value as Json, json};
 use std::path::Path;
 
@@ -30,7 +30,7 @@ pub(crate) fn shown(data_directory: &Path, now_ms: u64) -> Json {
         "disk": Vec::from_iter(disk(data_directory)),
         "host": host(&stat, now_ms),
         "memory": memory(&read("/proc/meminfo")),
-        "timestamp": rfc3339_sortable(now_ms),
+        "timestamp": rfc3339_sortable(Date::from_unix_ms(now_ms)),
     })
 }
 

@@ -2,7 +2,7 @@
 
 use crate::base::request::Request;
 use holdfast_contract::Operation;
-use holdfast_types::rfc3339_sortable;
+use holdfast_types::{Date, rfc3339_sortable};
 use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
@@ -51,7 +51,7 @@ impl InFlight {
                 Operation::Delete => "DELETE",
             };
             let shown = json!({
-                "start_time": rfc3339_sortable(entry.started_ms),
+                "start_time": rfc3339_sortable(Date::from_unix_ms(entry.started_ms)),
                 "client_remote_address": entry.client.map(|address| address.to_string()),
                 "request_path": format!("/v1/{}", entry.path),
                 "request_method": method,

@@ -18,11 +18,14 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKe
 use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use holdfast_barrier::{Appended, FormatGate, Name, RestoreId, ScanGuard, Stored, Txn, TxnError};
-use holdfast_contract::{
-    Call, Guard, MountTokenType, Refusal, Reply, Route, SysContext, SysMethod, described, mounts,
+use holdfast_barrier::{
+    Appended, Calendar, FormatGate, Name, RestoreId, ScanGuard, Stored, Txn, TxnError,
 };
-use holdfast_types::{NamespaceId, rfc3339};
+use holdfast_contract::{
+    Call, Guard, MountTokenType, Refusal, Reply, Route, SysContext, SysMethod, described,
+    described_with_dates, mounts,
+};
+use holdfast_types::{Date, NamespaceId, rfc3339};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -172,8 +175,13 @@ impl BatchKeys {
     }
 
     /// The record of an orphan; `None` if the entry is not acceptable.
-    fn record(&self, entry: Entry, namespace: NamespaceId) -> Option<TokenRecord> {
-        let created_ms = entry.created_s.checked_mul(1000)?;
+    fn record(
+        &self,
+        calendar: &Calendar,
+        entry: Entry,
+        namespace: NamespaceId,
+    ) -> Option<TokenRecord> {
+        let created_ms = calendar.time_ms(Date::from_unix_s(entry.created_s));
         let ttl_ms = u64::try_from(entry.ttl_ns / 1_000_000).ok()?;
         let pairs = entry.meta.into_iter();
         let meta: BTreeMap<String, String> = pairs
@@ -229,7 +237,7 @@ pub(crate) fn open(txn: &mut Txn, token: &str) -> Result<Option<TokenRecord>, Tx
     };
     let parent = Zeroizing::new(std::mem::take(&mut entry.parent));
     let home = txn.load::<BatchNamespace>(&part_name("namespace", &entry.namespace))?;
-    let Some(mut record) = home.and_then(|home| keys.record(entry, home.id)) else {
+    let Some(mut record) = home.and_then(|home| keys.record(txn.calendar(), entry, home.id)) else {
         return Ok(None);
     };
     if !parent.is_empty() {
@@ -377,7 +385,7 @@ pub(super) fn remove_namespace(ctx: &mut SysContext<'_>, id: &str) -> Result<(),
 }
 
 pub(super) fn put_parent(ctx: &mut SysContext<'_>, hash: &str, data: &Json) -> Result<(), Refusal> {
-    let parent: BatchParent = described(data)?;
+    let parent: BatchParent = described_with_dates(ctx.txn.calendar(), data)?;
     if ctx.txn.contains(&name(KEYS))? {
         ctx.txn.store(&part_name("parent", hash), &parent)?;
     }
@@ -393,8 +401,8 @@ fn read(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let keys = ctx.txn.load::<BatchKeys>(&name(KEYS))?;
     let keys = keys.ok_or(Refusal::NotFound)?;
     Ok(Reply::json(json!({
-        "issued_until": rfc3339(keys.issued_until_ms),
-        "expire_time": rfc3339(keys.end_ms()),
+        "issued_until": rfc3339(ctx.txn.date(keys.issued_until_ms)),
+        "expire_time": rfc3339(ctx.txn.date(keys.end_ms())),
     })))
 }
 

@@ -16,7 +16,8 @@ use crate::token::text::ACCESSOR_LEN;
 use crate::token::{revoke, revoke_later, revoke_orphan, validate};
 use holdfast_barrier::{Bounded, FormatGate, Name, ScanGuard, Stored, Txn, TxnError};
 use holdfast_contract::{
-    Issuer, Refusal, SysContext, check_networks, described, mounts, namespaces, normal_name,
+    Issuer, Refusal, SysContext, check_networks, described_with_dates, mounts, namespaces,
+    normal_name,
 };
 use holdfast_lease::limits::{self, Counted};
 use holdfast_lease::{Expiring, reschedule};
@@ -155,7 +156,7 @@ pub(crate) fn remember(
 }
 
 pub(super) fn put(ctx: &mut SysContext<'_>, accessor: &str, data: &Json) -> Result<(), Refusal> {
-    let mut given: Described = described(data)?;
+    let mut given: Described = described_with_dates(ctx.txn.calendar(), data)?;
     check(accessor, &given)?;
     let key = token_key(ctx.txn, &given.token);
     let parent = given.parent.take().map(|text| token_key(ctx.txn, &text));

@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use clap::ValueEnum;
 use futures::future::join_all;
 use holdfast_client::{CallError, Client, Consistency, Request, Response};
-use holdfast_types::rfc3339;
+use holdfast_types::{Date, rfc3339};
 use serde_json::{Value as Json, json};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -117,7 +117,7 @@ impl Collector {
     }
 
     async fn sample(&self, file: &'static str, paths: &[&'static str]) {
-        let timestamp = rfc3339(now_ms());
+        let timestamp = rfc3339(Date::from_unix_ms(now_ms()));
         let responses = join_all(paths.iter().map(|path| self.read(path))).await;
         if responses.iter().all(Option::is_none) {
             return;
@@ -138,7 +138,10 @@ impl Collector {
 
     async fn metrics(&self, plan: &Plan) {
         loop {
-            let (began, time) = (Instant::now(), rfc3339(now_ms()).replace(':', "-"));
+            let (began, time) = (
+                Instant::now(),
+                rfc3339(Date::from_unix_ms(now_ms())).replace(':', "-"),
+            );
             if let Some(response) = self.read("sys/metrics").await {
                 let text = response.text.unwrap_or_default();
                 self.texts

@@ -16,7 +16,7 @@ use collect::{Collector, Plan, Target};
 use futures::future::join_all;
 use holdfast_agent::OutputFile;
 use holdfast_client::{Consistency, Request, Token};
-use holdfast_types::{parse_duration, rfc3339};
+use holdfast_types::{Date, parse_duration, rfc3339};
 use serde_json::{Value as Json, json};
 use std::io::{IsTerminal as _, Write as _};
 use std::path::PathBuf;
@@ -114,7 +114,7 @@ impl DebugArgs {
         }
         let names: Vec<&String> = files.iter().map(|(name, _)| name).collect();
         let mut index = json!({
-            "timestamp": rfc3339(started_ms),
+            "timestamp": rfc3339(Date::from_unix_ms(started_ms)),
             "duration_seconds": began.elapsed().as_secs(),
             "interrupted": is_interrupted,
             "client_version": session.dialect().version(),
@@ -147,7 +147,7 @@ impl DebugArgs {
     }
 
     fn path(&self, started_ms: u64, dialect: Dialect) -> PathBuf {
-        let time = rfc3339(started_ms - started_ms % 1000).replace(':', "-");
+        let time = rfc3339(Date::from_unix_ms(started_ms - started_ms % 1000)).replace(':', "-");
         let default = || PathBuf::from(format!("{}-debug-{time}", dialect.program()));
         let mut path = self.output.clone().unwrap_or_else(default).into_os_string();
         let name = path.to_string_lossy().into_owned();

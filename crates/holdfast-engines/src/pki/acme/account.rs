@@ -283,7 +283,7 @@ pub(super) fn new_eab(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
         "key": BASE64URL_NOPAD.encode(&eab.key),
         "key_type": "hs",
         "acme_directory": format!("{}/directory", eab.directory),
-        "created_on": rfc3339_sortable(eab.created_ms),
+        "created_on": rfc3339_sortable(ctx.txn.date(eab.created_ms)),
     })))
 }
 
@@ -302,7 +302,7 @@ pub(super) fn list_eab(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refu
             let detail = json!({
                 "key_type": "hs",
                 "acme_directory": format!("{}/directory", eab.directory),
-                "created_on": rfc3339_sortable(eab.created_ms),
+                "created_on": rfc3339_sortable(ctx.txn.date(eab.created_ms)),
             });
             details.insert(id.clone(), detail);
         }

@@ -8,7 +8,8 @@ use crate::pki::certify::CERTIFICATES;
 use crate::pki::import::{check_id, check_time, serial};
 use crate::support::input::check_length;
 use data_encoding::BASE64;
-use holdfast_contract::{Context, Import, Refusal, described};
+use holdfast_contract::{Context, Import, Refusal, described, described_with_dates};
+use holdfast_types::Date;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 use zeroize::Zeroizing;
@@ -72,7 +73,7 @@ fn account_state(ctx: &mut Context<'_>, id: &str) -> Result<Option<Json>, Refusa
 
 fn put_account(ctx: &mut Context<'_>, id: &str, data: &Json) -> Result<(), Refusal> {
     check_id("key", id)?;
-    let given: GivenAccount = described(data)?;
+    let given: GivenAccount = described_with_dates(ctx.txn.calendar(), data)?;
     check_directory(&given.directory)?;
     check_length("eab", &given.eab, TEXT_BYTES_MAX)?;
     check_time("created_ms", given.created_ms)?;
@@ -142,7 +143,11 @@ fn put_owner(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), Refusa
     check_id("account", &account)?;
     let serial = serial(key)?;
     let stored = CERTIFICATES.load(ctx, &serial)?;
-    let expires_ms = stored.map_or(0, |stored| stored.not_after_s * 1000);
+    let expires_ms = stored.map_or(0, |stored| {
+        ctx.txn
+            .calendar()
+            .time_ms(Date::from_unix_s(stored.not_after_s))
+    });
     let name = records(ctx, "issued").with(serial);
     Ok(ctx.txn.store(
         &name,
@@ -173,7 +178,7 @@ fn put_eab(ctx: &mut Context<'_>, id: &str, data: &Json) -> Result<(), Refusal> 
         key,
         directory,
         created_ms,
-    } = described(data)?;
+    } = described_with_dates(ctx.txn.calendar(), data)?;
     check_directory(&directory)?;
     check_time("created_ms", created_ms)?;
     let key = BASE64.decode(key.as_bytes()).unwrap_or_default();

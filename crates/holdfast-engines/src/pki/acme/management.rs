@@ -5,7 +5,9 @@ use super::order::Order;
 use super::records;
 use crate::support::fields::{in_path, text};
 use crate::support::listing::{self, AFTER, LIMIT};
-use holdfast_contract::{Call, Context, FormatGate, Method, Refusal, Reply, Route, ScanGuard};
+use holdfast_contract::{
+    Calendar, Call, Context, FormatGate, Method, Refusal, Reply, Route, ScanGuard,
+};
 use holdfast_types::rfc3339;
 use serde_json::json;
 
@@ -37,10 +39,10 @@ fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     listing::list(ctx, call, &below)
 }
 
-fn shown(account: &Account) -> Reply {
+fn shown(calendar: &Calendar, account: &Account) -> Reply {
     let time = |ms: u64| match ms {
         0 => String::new(),
-        ms => rfc3339(ms / 1000 * 1000),
+        ms => rfc3339(calendar.date(ms).truncated()),
     };
     let status = match (account.active, account.revoked_ms) {
         (true, _) => "valid",
@@ -80,7 +82,7 @@ fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
             orders.push(order.summary(ctx)?);
         }
     }
-    Ok(shown(&account).with("orders", orders))
+    Ok(shown(ctx.txn.calendar(), &account).with("orders", orders))
 }
 
 fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -98,5 +100,5 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         account.revoked_ms = ctx.stamp_ms();
     }
     account::store(ctx, &account)?;
-    Ok(shown(&account))
+    Ok(shown(ctx.txn.calendar(), &account))
 }

@@ -17,8 +17,8 @@ use crate::pki::subject::subject;
 use crate::pki::x509::{encoded, pem, serial_of};
 use data_encoding::BASE64URL_NOPAD;
 use der::Decode;
-use holdfast_contract::{Context, Fields, Refusal, Reply, ScanGuard, Stored};
-use holdfast_types::{rfc3339, rfc3339_sortable};
+use holdfast_contract::{Calendar, Context, Fields, Refusal, Reply, ScanGuard, Stored};
+use holdfast_types::{Date, rfc3339, rfc3339_sortable};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use std::net::IpAddr;
@@ -131,12 +131,12 @@ impl Order {
         Ok(names)
     }
 
-    fn shown(&self, directory: &Directory) -> Json {
+    fn shown(&self, calendar: &Calendar, directory: &Directory) -> Json {
         let url = directory.at(&format!("order/{}", self.id));
         let authorization = |at| directory.at(&format!("authorization/{}.{at}", self.id));
         let mut shown = json!({
             "status": self.status(),
-            "expires": rfc3339_sortable(self.expires_ms),
+            "expires": rfc3339_sortable(calendar.date(self.expires_ms)),
             "identifiers": self.authorizations.iter().map(Authorization::identifier).collect::<Vec<_>>(),
             "authorizations": (0..self.authorizations.len()).map(authorization).collect::<Vec<_>>(),
             "finalize": format!("{url}/finalize"),
@@ -153,7 +153,7 @@ impl Order {
         if !self.serial.is_empty()
             && let Some(stored) = CERTIFICATES.load(ctx, &self.serial)?
         {
-            expiry = rfc3339(stored.not_after_s * 1000);
+            expiry = rfc3339(Date::from_unix_s(stored.not_after_s));
         }
         Ok(json!({
             "order_id": self.id,
@@ -161,12 +161,12 @@ impl Order {
             "identifiers": self.authorizations.iter().map(Authorization::name).collect::<Vec<_>>(),
             "cert_serial_number": self.serial,
             "cert_expiry": expiry,
-            "order_expiry": rfc3339(self.expires_ms / 1000 * 1000),
+            "order_expiry": rfc3339(ctx.txn.date(self.expires_ms).truncated()),
         }))
     }
 
-    fn reply(&self, directory: &Directory, status: u16) -> Reply {
-        let mut reply = document(&self.shown(directory));
+    fn reply(&self, calendar: &Calendar, directory: &Directory, status: u16) -> Reply {
+        let mut reply = document(&self.shown(calendar, directory));
         reply.status = Some(status);
         reply
             .headers
@@ -269,7 +269,7 @@ pub(super) fn create(
     let names = order.authorizations.len();
     limits::add_order(ctx, &account.id, &order.id, names)?;
     account::touch(ctx, account)?;
-    Ok(order.reply(directory, 201))
+    Ok(order.reply(ctx.txn.calendar(), directory, 201))
 }
 
 pub(super) fn show(
@@ -278,7 +278,7 @@ pub(super) fn show(
     account: &Account,
     id: &str,
 ) -> Result<Reply, Failure> {
-    Ok(load(ctx, account, id)?.reply(directory, 200))
+    Ok(load(ctx, account, id)?.reply(ctx.txn.calendar(), directory, 200))
 }
 
 /// Clients remember their orders, so none are listed.
@@ -318,7 +318,7 @@ pub(super) fn authorization(
     Ok(document(&json!({
         "identifier": { "type": found.kind, "value": found.value },
         "status": found.status.name(),
-        "expires": rfc3339_sortable(expires_ms),
+        "expires": rfc3339_sortable(ctx.txn.date(expires_ms)),
         "wildcard": found.wildcard,
         "challenges": challenges,
     })))
@@ -362,7 +362,7 @@ pub(super) fn finalize(
     }
     let ca = Ca::load(ctx, &directory.issuer, ISSUE)?;
     let mut validity = Validity::choose(ctx, &Fields::default(), &role)?;
-    let latest_s = (request_ms(ctx) / 1000).saturating_add(directory.config.max_ttl_s());
+    let latest_s = (request_ms(ctx)? / 1000).saturating_add(directory.config.max_ttl_s());
     validity.not_after_s = validity.not_after_s.min(latest_s);
     validity.truncate(&ca)?;
     let content = Content {
@@ -371,7 +371,11 @@ pub(super) fn finalize(
         public_key: csr.public_key,
     };
     let issued = certify(ctx, &role, &ca, content, &validity)?;
-    order.expires_ms = order.expires_ms.max(issued.not_after_s * 1000);
+    order.expires_ms = order.expires_ms.max(
+        ctx.txn
+            .calendar()
+            .time_ms(Date::from_unix_s(issued.not_after_s)),
+    );
     order.serial.clone_from(&issued.serial);
     store(ctx, &order)?;
     limits::complete_order(ctx, &account.id, &order.id)?;
@@ -381,7 +385,7 @@ pub(super) fn finalize(
         expires_ms: order.expires_ms,
     };
     ctx.txn.store(&name, &issued_to)?;
-    Ok(order.reply(directory, 200))
+    Ok(order.reply(ctx.txn.calendar(), directory, 200))
 }
 
 /// Checks that a CSR asks for exactly the names of the order. Returns its common name, which must be one of them.

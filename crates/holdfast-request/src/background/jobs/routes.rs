@@ -16,6 +16,7 @@ pub(crate) static ROUTES: &[Route] = &[Route::new(
 )];
 
 fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let calendar = ctx.txn.calendar().clone();
     let has_children = call.fields.boolean(CHILD_NAMESPACES.name) == Some(true);
     let caller = ctx.caller.ok_or(Refusal::Denied)?;
     // The errors describe the tenants' systems.
@@ -34,7 +35,7 @@ fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
                         job: job.name.to_owned(),
                         failures: record.failures,
                         error: record.error.clone(),
-                        next_attempt: rfc3339(record.due_ms),
+                        next_attempt: rfc3339(calendar.date(record.due_ms)),
                     }
                 }));
             }

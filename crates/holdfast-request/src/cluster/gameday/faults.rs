@@ -17,7 +17,7 @@ use holdfast_contract::{
 };
 use holdfast_machine::ReplicaStatus;
 use holdfast_readiness::health::ClusterHealth;
-use holdfast_types::{Class, NamespaceId, NodeId, rfc3339};
+use holdfast_types::{Class, Date, NamespaceId, NodeId, rfc3339};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -103,7 +103,7 @@ pub(crate) async fn list(base: &Base, injector: &Arc<FaultInjector>) -> Result<R
         }
     }
     let faults = faults.iter().map(|(fault, nodes)| {
-        json!({ "kind": fault.kind(), "nodes": nodes, "address": fault.address, "ends_at": rfc3339(fault.ends_ms) })
+        json!({ "kind": fault.kind(), "nodes": nodes, "address": fault.address, "ends_at": rfc3339(Date::from_unix_ms(fault.ends_ms)) })
     });
     Ok(Reply::json(
         json!({ "allowed_nodes": allowed, "faults": faults.collect::<Vec<_>>(), "blocked_attempts": attempts }),

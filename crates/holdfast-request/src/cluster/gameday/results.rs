@@ -112,7 +112,7 @@ fn record(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         rto_ms: time("rto_ms")?,
         rpo_ms: time("rpo_ms")?,
         report_sha256: text("report_sha256", "64 hexadecimal digits", &is_hash)?,
-        time: rfc3339(ctx.now_ms()),
+        time: rfc3339(ctx.txn.date(ctx.now_ms())),
         operator: caller.display_name.chars().take(PLAN_CHARS_MAX).collect(),
     };
     results.insert(0, result);

@@ -168,7 +168,7 @@ pub(crate) fn create(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Ref
     Ok(Reply::json(json!({
         "token": token.to_text().as_str(),
         "ttl": ttl.as_secs(),
-        "expire_time": holdfast_types::rfc3339(expires_ms),
+        "expire_time": holdfast_types::rfc3339(ctx.txn.date(expires_ms)),
     })))
 }
 

@@ -7,8 +7,8 @@ use holdfast_barrier::Barrier;
 use holdfast_contract::{Call, Refusal, Reply, SysContext};
 use holdfast_machine::{MemberStatus, ReplicaStatus, Role};
 use holdfast_readiness::health::{ClusterHealth, answers};
-use holdfast_types::format_go_duration;
 use holdfast_types::rfc3339;
+use holdfast_types::{Date, format_go_duration};
 use serde_json::{Map, Value as Json, json};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -62,7 +62,9 @@ pub(crate) fn show_state(barrier: &Barrier, observed: &Observed) -> Result<Reply
         let healthy_since = seen.and_then(|seen| seen.healthy_since);
         let stable_since = healthy_since.map(|at| {
             let ms = now.saturating_duration_since(at).as_millis();
-            rfc3339(wall_ms.saturating_sub(u64::try_from(ms).unwrap_or(u64::MAX)))
+            rfc3339(Date::from_unix_ms(
+                wall_ms.saturating_sub(u64::try_from(ms).unwrap_or(u64::MAX)),
+            ))
         });
         let shown = show_server(&status, member, stable_since);
         servers.insert(member.id.to_string(), shown);

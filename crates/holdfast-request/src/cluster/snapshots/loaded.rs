@@ -40,7 +40,7 @@ impl Loaded {
             "snapshot_id": self.id,
             "cluster_id": header.cluster.to_string(),
             "index": header.index,
-            "time": rfc3339(header.time_ms),
+            "time": rfc3339(header.date()),
             "records": end.records,
             "expires_in": (self.until - Instant::now()).as_secs(),
         })

@@ -161,7 +161,7 @@ impl Snapshots {
         let old_state = kept.exists().then(|| kept.display().to_string());
         let reply = Reply::json(json!({
             "index": restored.snapshot_index,
-            "time": rfc3339(restored.snapshot_ms),
+            "time": rfc3339(snapshot.header.date()),
             "records": snapshot.end.records,
             "node_id": base.barrier.replica().status().node.0,
             "old_state": old_state,

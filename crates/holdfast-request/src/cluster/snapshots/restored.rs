@@ -1,7 +1,8 @@
-//! Makes all jobs run after a snapshot was restored.
+//! Makes all jobs run after a snapshot was restored, or the clocks were corrected.
 //!
 //! The snapshot says when they run next, and what other systems contain. Both are outdated: the
-//! passwords of static roles, for example, may have been changed after it was saved.
+//! passwords of static roles, for example, may have been changed after it was saved. A correction
+//! outdates CRLs and the planned times of cron schedules.
 
 use super::revived;
 use crate::base::Base;
@@ -77,7 +78,8 @@ pub(crate) async fn run_jobs_after_restore(base: &Base) -> Result<(), Refusal> {
 fn has_old_jobs(base: &Base) -> Result<bool, Refusal> {
     let mut txn = base.begin_local()?;
     let last = txn.load::<Woken>(&name())?;
-    Ok(txn.was_restored_since(last.map_or(0, |last| last.at_ms)))
+    let last_ms = last.map_or(0, |last| last.at_ms);
+    Ok(txn.was_restored_since(last_ms) || txn.calendar().changed_ms() > last_ms)
 }
 
 fn mounts_with_jobs(

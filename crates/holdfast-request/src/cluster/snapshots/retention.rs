@@ -3,7 +3,7 @@
 //! ```text
 //! PREFIX-20260102T030405Z-INDEX-CLUSTER.snap
 //! ```
-//! The time is the cluster's clock, which never goes back. The clock of a node can be wrong: a
+//! The time is cluster time, which never goes back. The clock of a node can be wrong: a
 //! snapshot from the future would count as the newest for years. Clusters may share a prefix, above
 //! all a cluster and its restored copy, so each deletes only the files with its own fingerprint.
 
@@ -23,6 +23,7 @@ pub(super) struct Series {
     cluster: String,
     /// Earlier releases wrote no fingerprint. Such files count from this time on; `None` if they are another cluster's.
     unmarked_from: Option<String>,
+    kept_until: Option<String>,
 }
 
 impl Series {
@@ -35,6 +36,15 @@ impl Series {
             prefix,
             cluster,
             unmarked_from: (!newest.is_of_copy()).then(|| time_text(created_ms)),
+            kept_until: None,
+        }
+    }
+
+    /// Keeps the snapshots from before an unconfirmed jump of time, in addition to the latest ones.
+    pub(super) fn keeping_until(self, time_ms: Option<u64>) -> Self {
+        Self {
+            kept_until: time_ms.map(|ms| time_text(ms + 1)),
+            ..self
         }
     }
 
@@ -64,6 +74,7 @@ impl Series {
         for name in names {
             match self.order(files::finished(name)) {
                 Some(_) if files::finished(name) != name => outdated.push(name),
+                Some((time, _)) if Some(time) <= self.kept_until.as_deref() => {}
                 Some(at) if Some(at) <= self.order(&self.newest) => finished.push((at, name)),
                 _ => {}
             }
@@ -105,6 +116,7 @@ mod tests {
         ];
         let names = names.map(str::to_owned);
         let mut series = Series {
+            kept_until: None,
             prefix: "b/x-".to_owned(),
             newest: newest.to_owned(),
             cluster: "aa".to_owned(),

@@ -575,13 +575,14 @@ fn read_status(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> 
     } else if ctx.txn.is_outbound_paused()? {
         crate::base::outbound::PAUSED.clone_into(&mut status.error);
     }
+    let calendar = ctx.txn.calendar().clone();
     let time = |ms: u64| match ms {
         0 => Json::Null,
-        ms => rfc3339(ms).into(),
+        ms => rfc3339(calendar.date(ms)).into(),
     };
     let saved = status.saved.as_ref();
     let facts = ScheduleStatus {
-        last_snapshot_time: saved.map(|saved| rfc3339(saved.time_ms)),
+        last_snapshot_time: saved.map(|saved| rfc3339(calendar.date(saved.time_ms))),
         last_snapshot_error: status.error.clone(),
         last_retention_warning: warning,
         last_snapshot_predates_rekey: Some(status.predates_rekey(ctx.txn)?),

@@ -48,11 +48,12 @@ impl Snapshots {
             folder => format!("{folder}/{}-", schedule.file_prefix),
         };
         let created_ms = schedule::load_status(&mut txn, &name)?.created_ms;
+        let (start_ms, jump) = (txn.stamp_ms(), txn.unconfirmed_jump());
         drop(txn);
         let snapshot = snapshot(base).await?;
-        let series = Series::new(prefix, snapshot.header(), created_ms);
+        let series = Series::new(prefix, snapshot.header(), created_ms)
+            .keeping_until(jump.map(|jump| jump.from_ms));
         let path = series.newest.clone();
-        let start_ms = base.barrier.environment().wall_ms();
         let url = self.url(&base.barrier, &schedule, &path);
         change_status(base, &name, |status| status.begin(start_ms, &url)).await?;
         let asker = base.asker(NamespaceId::ROOT, Purpose::Other);
@@ -83,7 +84,7 @@ impl Snapshots {
                 tracing::error!(schedule = name, error, "cannot save a scheduled snapshot")
             }
         }
-        let end_ms = base.barrier.environment().wall_ms();
+        let end_ms = base.begin_local()?.stamp_ms();
         change_status(base, &name, |status| {
             status.end(&schedule, end_ms, result.clone())
         })

@@ -327,7 +327,7 @@ fn has_room(
 pub(crate) static EVENTS: Events = Events {
     prefix: "unusual-access",
     describe,
-    response: |_| None,
+    response: |_, _| None,
 };
 
 fn describe(changed: &[MountChange<'_>]) -> Vec<MountEvent> {

@@ -226,7 +226,7 @@ pub(crate) async fn forget_unused_profiles(base: &Base) -> Result<(), Refusal> {
 
 fn compare_all(txn: &mut Txn, batch: &[Seen]) -> Result<(), TxnError> {
     let learning_ms = Settings::load(txn)?.learning_ms();
-    let now = Moment::new(txn.now_ms());
+    let now = Moment::new(txn.calendar(), txn.now_ms());
     let mut counts = Counts::default();
     for seen in batch {
         let read = &seen.read;

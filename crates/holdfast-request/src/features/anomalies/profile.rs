@@ -8,7 +8,7 @@
 //! These are records of the mount `sys/` in the secret's namespace.
 
 use super::recent::{RATE_MIN, Read, Reader, network_text};
-use holdfast_barrier::{Name, ScanGuard, Stored, Txn, TxnError};
+use holdfast_barrier::{Calendar, Name, ScanGuard, Stored, Txn, TxnError};
 use holdfast_contract::mounts;
 use holdfast_types::{MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
@@ -65,11 +65,11 @@ pub(super) struct Moment {
 }
 
 impl Moment {
-    pub(super) const fn new(ms: u64) -> Self {
+    pub(super) fn new(calendar: &Calendar, ms: u64) -> Self {
         Self {
             ms,
             day: ms / DAY_MS,
-            hour: ms % DAY_MS / HOUR_MS,
+            hour: calendar.date(ms).unix_ms() % DAY_MS / HOUR_MS,
         }
     }
 }
@@ -238,7 +238,10 @@ pub(super) fn forget_unused(
 ) -> Result<bool, TxnError> {
     let all = profiles(namespace);
     let found = txn.read_paths_below::<Profile>(&all, cursor, limit, ScanGuard::Repeated)?;
-    let today = Moment::new(txn.now_ms()).day;
+    let today = txn
+        .unconfirmed_jump()
+        .map_or(txn.now_ms(), |jump| jump.from_ms)
+        / DAY_MS;
     let more = found.len() == limit;
     for (path, profile) in found {
         if profile.day + KEPT_DAYS < today {
@@ -341,7 +344,7 @@ mod tests {
     }
 
     fn at(day: u64, hour: u64) -> Moment {
-        Moment::new((1000 + day) * DAY_MS + hour * HOUR_MS)
+        Moment::new(&Calendar::default(), (1000 + day) * DAY_MS + hour * HOUR_MS)
     }
 
     /// A profile after reads at 22 to 24 o'clock on each of these days.

@@ -4,7 +4,7 @@ use crate::features::anomalies::{
     ENTITY_FINDINGS_MAX, FINDINGS_MAX, Finding, Secret, Settings, findings,
 };
 use holdfast_access::{Capability, acl_of_caller};
-use holdfast_barrier::{Name, ScanGuard, Txn};
+use holdfast_barrier::{Calendar, Name, ScanGuard, Txn};
 use holdfast_contract::{
     Call, Field, FieldKind, Guard, Refusal, Reply, Route, SysContext, SysMethod, namespaces,
 };
@@ -113,7 +113,10 @@ fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         for (id, finding) in found {
             let secrets = known(ctx, &below, &finding);
             if finding.is_open(now_ms) && !secrets.is_empty() {
-                shown.push((finding.last_ms, show(&id, &below, &finding, &secrets)));
+                shown.push((
+                    finding.last_ms,
+                    show(ctx.txn.calendar(), &id, &below, &finding, &secrets),
+                ));
             }
         }
         if shown.len() > SHOWN_MAX {
@@ -132,7 +135,13 @@ fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(reply.warn(text))
 }
 
-fn show(id: &str, below: &str, finding: &Finding, secrets: &[&Secret]) -> Json {
+fn show(
+    calendar: &Calendar,
+    id: &str,
+    below: &str,
+    finding: &Finding,
+    secrets: &[&Secret],
+) -> Json {
     let paths = secrets.iter();
     let paths: Vec<String> = paths
         .map(|secret| format!("{below}{}", secret.path))
@@ -148,8 +157,8 @@ fn show(id: &str, below: &str, finding: &Finding, secrets: &[&Secret]) -> Json {
         "entity_id": finding.entity_id,
         "accessor": finding.accessor,
         "network": finding.network,
-        "first_time": rfc3339(finding.first_ms),
-        "last_time": rfc3339(finding.last_ms),
+        "first_time": rfc3339(calendar.date(finding.first_ms)),
+        "last_time": rfc3339(calendar.date(finding.last_ms)),
     })
 }
 

@@ -26,7 +26,7 @@ use holdfast_access::{
     ControlGroup, Factor, TokenRecord, create_wrapping_token, find_wrapping_token, revoke_token,
     tokens, wrapped_name,
 };
-use holdfast_barrier::{Freshness, Name, ScanGuard, Stored, Txn};
+use holdfast_barrier::{Calendar, Freshness, Name, ScanGuard, Stored, Txn};
 use holdfast_connectors::http;
 use holdfast_contract::{
     Call, Caller, Client, FieldKind, Guard, Identity, InlineAuth, Matched, Object, Operation,
@@ -245,17 +245,17 @@ fn ask(
     ctx.txn.store(&name(home, &accessor), &waiting)?;
     schedule(ctx.txn, home, waiting.ends_ms, &entry(&accessor))?;
     settings.announce(ctx.txn, home)?;
-    Ok(answer(&waiting, accessor, content))
+    Ok(answer(ctx.txn.calendar(), &waiting, accessor, content))
 }
 
 /// The response with the wrapping token.
-fn answer(waiting: &Waiting, accessor: String, content: Content) -> Reply {
+fn answer(calendar: &Calendar, waiting: &Waiting, accessor: String, content: Content) -> Reply {
     let reply = Reply {
         wrap: Some(WrapReply {
             token: content.wrapping_token,
             accessor,
             ttl_s: waiting.ends_ms.saturating_sub(waiting.created_ms) / 1000,
-            creation_time: rfc3339(waiting.created_ms),
+            creation_time: rfc3339(calendar.date(waiting.created_ms)),
             creation_path: content.path,
             wrapped_accessor: String::new(),
         }),
@@ -288,7 +288,7 @@ fn repeat(
         let token = std::mem::take(&mut known.wrapping_token);
         if known == *content && !token.is_empty() {
             known.wrapping_token = token;
-            return Ok(Some(answer(&waiting, accessor, known)));
+            return Ok(Some(answer(txn.calendar(), &waiting, accessor, known)));
         }
     }
     Ok(None)
@@ -495,7 +495,7 @@ impl Waiting {
     }
 
     /// Describes the request without any secret.
-    pub(crate) fn show(&self) -> Object {
+    pub(crate) fn show(&self, calendar: &Calendar) -> Object {
         let mut shown = Object::new();
         let operation = match self.operation {
             Operation::Read => "read",
@@ -516,8 +516,11 @@ impl Waiting {
             serde_json::json!({ "id": self.entity_id, "name": self.entity_name }),
         );
         put("requested_by", self.display_name.as_str().into());
-        put("creation_time", rfc3339(self.created_ms).into());
-        put("expire_time", rfc3339(self.ends_ms).into());
+        put(
+            "creation_time",
+            rfc3339(calendar.date(self.created_ms)).into(),
+        );
+        put("expire_time", rfc3339(calendar.date(self.ends_ms)).into());
         shown
     }
 }

@@ -6,7 +6,7 @@
 use super::summary::is_word;
 use super::{Waiting, all, name};
 use holdfast_access::tokens;
-use holdfast_barrier::{Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Calendar, Name, Stored, Txn, TxnError};
 use holdfast_connectors::http::Request;
 use holdfast_contract::{
     BoxFuture, Job, JobFn, Lookup, LookupError, Refusal, SysContext, Work, mounts,
@@ -115,7 +115,12 @@ fn announce(ctx: &mut SysContext<'_>) -> Result<Option<Duration>, Refusal> {
         if tokens::key_of_accessor(ctx.txn, home, &accessor)?.is_none() {
             continue;
         }
-        match ctx.lookup(&Message::new(&settings, &accessor, &waiting)) {
+        match ctx.lookup(&Message::new(
+            ctx.txn.calendar(),
+            &settings,
+            &accessor,
+            &waiting,
+        )) {
             Ok(_) => {
                 let mut waiting = (*waiting).clone();
                 waiting.is_announced = true;
@@ -149,8 +154,8 @@ struct Message {
 }
 
 impl Message {
-    fn new(settings: &Settings, accessor: &str, waiting: &Waiting) -> Self {
-        let mut body = waiting.show();
+    fn new(calendar: &Calendar, settings: &Settings, accessor: &str, waiting: &Waiting) -> Self {
+        let mut body = waiting.show(calendar);
         body.insert("event".to_owned(), "approval.requested".into());
         body.insert("accessor".to_owned(), accessor.into());
         body.insert("needs".to_owned(), super::list(&waiting.factors).into());

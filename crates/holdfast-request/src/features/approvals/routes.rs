@@ -138,7 +138,7 @@ fn show(ctx: &mut SysContext<'_>, waiting: &Waiting) -> Result<Object, Refusal> 
         let name = found.map(|(identity, _)| identity.name.clone());
         authorizations.push(json!({ "entity_id": id, "entity_name": name }));
     }
-    let mut shown = waiting.show();
+    let mut shown = waiting.show(ctx.txn.calendar());
     shown.insert("approved".to_owned(), missing.is_empty().into());
     shown.insert("authorizations".to_owned(), authorizations.into());
     shown.insert("missing".to_owned(), approvals::list(&missing).into());
@@ -240,7 +240,7 @@ fn read_settings(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
         "webhook_url": http::origin(&settings.webhook_url),
         "webhook_ca": settings.webhook_ca,
         "webhook_error": trouble.as_ref().map(|trouble| trouble.error.as_str()),
-        "webhook_error_time": trouble.as_ref().map(|trouble| rfc3339(trouble.at_ms)),
+        "webhook_error_time": trouble.as_ref().map(|trouble| rfc3339(ctx.txn.date(trouble.at_ms))),
     })))
 }
 

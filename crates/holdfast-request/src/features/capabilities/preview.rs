@@ -123,7 +123,7 @@ fn lint(
         ))]
     } else {
         // The text is empty, or has been parsed before.
-        lint_policy(text, ctx.stamp_ms()).unwrap_or_default()
+        lint_policy(text, ctx.txn.date(ctx.stamp_ms()).unix_ms()).unwrap_or_default()
     };
     let mut versioned = versioned_mounts(ctx, policy)?;
     // A finding confirms a guessed mount.

@@ -220,7 +220,7 @@ impl Feed {
                 mount_path: mount.path.clone(),
                 mount_accessor: mount.accessor.clone(),
                 mount_kind: mount.kind.clone(),
-                time: rfc3339(at_ms),
+                time: rfc3339(txn.date(at_ms)),
                 change,
             }
         };

@@ -209,7 +209,7 @@ pub(super) fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refus
     by_hand.extend(lost.map(|path| show_stored(path, Replacement::Missing)));
     let open = OpenIncident {
         id: id.to_owned(),
-        opened: rfc3339(incident.opened_ms),
+        opened: rfc3339(ctx.txn.date(incident.opened_ms)),
         contained: incident.contained_ms > 0,
         secrets,
         leases,

@@ -8,7 +8,7 @@ use holdfast_contract::{
 };
 use holdfast_lease::leases;
 use holdfast_types::rfc3339;
-use holdfast_types::{CanonPath, MountId, NamespaceId};
+use holdfast_types::{CanonPath, Date, MountId, NamespaceId};
 use holdfast_wire::{
     IncidentReach, Leak, LeakedCredential, LeakedLease, LeakedToken, LeakedTokens, ReadableSecret,
     RotatedSecret, StoredSecretsPage, response,
@@ -75,7 +75,7 @@ fn of_credential(ctx: &mut SysContext<'_>, credential: &Credential) -> Result<Re
         let displayed = json!({
             "display_name": record.display_name,
             "policies": record.policies,
-            "creation_time": rfc3339(record.created_ms),
+            "creation_time": rfc3339(ctx.txn.date(record.created_ms)),
         });
         response(&token, displayed)
     });
@@ -260,9 +260,10 @@ pub(super) fn stored(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Ref
         _ => return Err(Refusal::Invalid("the credential is not valid".to_owned())),
     };
     let since_s = call.fields.integer("since").unwrap_or_default();
-    let since_ms = u64::try_from(since_s)
-        .unwrap_or_default()
-        .saturating_mul(1000);
+    let since_ms = ctx
+        .txn
+        .calendar()
+        .time_ms(Date::from_unix_s(since_s.try_into().unwrap_or_default()));
     let after = call.fields.text("after").unwrap_or_default();
     let mut complete = credential.complete;
     let engines = credential.engines(ctx)?.reported(&mut complete);
@@ -318,7 +319,9 @@ fn add_stored(
         } else if read_ms.is_some_and(|read_ms| read_ms < since_ms) {
             page.unread += 1;
         } else {
-            let last_read = read_ms.filter(|read_ms| *read_ms > 0).map(rfc3339);
+            let last_read = read_ms
+                .filter(|read_ms| *read_ms > 0)
+                .map(|ms| rfc3339(ctx.txn.date(ms)));
             page.secrets.push(ReadableSecret { path, last_read });
         }
     }

@@ -18,7 +18,12 @@ pub(super) fn sign(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refus
         return Err(Refusal::field("digest", text));
     }
     let signer = ctx.caller.map_or("", |caller| &caller.display_name);
-    let signed = holdfast_audit::sign_report(ctx.txn.audit_key(), digest, signer, ctx.stamp_ms());
+    let signed = holdfast_audit::sign_report(
+        ctx.txn.audit_key(),
+        digest,
+        signer,
+        ctx.txn.checked_date(ctx.stamp_ms())?.unix_ms(),
+    );
     Ok(Reply::json(json!({
         "key": signed.key,
         "time": signed.time,

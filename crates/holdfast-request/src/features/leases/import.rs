@@ -6,7 +6,7 @@
 use crate::features::wrapping;
 use holdfast_access::tokens::{self, no_state};
 use holdfast_contract::{
-    Lease, LeaseState, MountEntry, Refusal, SysContext, SysImport, described, mounts,
+    Lease, LeaseState, MountEntry, Refusal, SysContext, SysImport, described_with_dates, mounts,
 };
 use holdfast_lease::limits::{self, Counted};
 use holdfast_lease::{LeaseId, leases};
@@ -65,7 +65,7 @@ fn locate(
 }
 
 fn put(ctx: &mut SysContext<'_>, key: &str, data: &Json) -> Result<(), Refusal> {
-    let given: Described = described(data)?;
+    let given: Described = described_with_dates(ctx.txn.calendar(), data)?;
     let found = locate(ctx, key)?.filter(|(mount, id)| {
         let handlers = mount.kind(ctx.kinds).and_then(|kind| kind.leases);
         handlers.is_some() && mount.accessor == given.mount_accessor && !id.path.is_empty()

@@ -221,9 +221,10 @@ fn find_lease(ctx: &mut SysContext<'_>, id: &str) -> Result<Option<Found>, Refus
 
 fn lookup(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (id, now_ms) = (given_id(call)?, ctx.stamp_ms());
+    let calendar = ctx.txn.calendar().clone();
     let time = |ms: u64| match ms {
         0 => Json::Null,
-        ms => Json::from(holdfast_types::rfc3339(ms)),
+        ms => Json::from(holdfast_types::rfc3339(calendar.date(ms))),
     };
     if tokens::is_of_tokens(id) {
         let token = tokens::find(ctx, id)?

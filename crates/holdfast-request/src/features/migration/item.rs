@@ -7,7 +7,7 @@ use super::target::{self, Target};
 use crate::base::{migration, outbound};
 use holdfast_barrier::{HmacPurpose, Name, Txn};
 use holdfast_contract::{Refusal, SysContext, mounts, namespaces};
-use holdfast_types::MountId;
+use holdfast_types::{Date, MountId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use std::sync::Arc;
@@ -250,7 +250,9 @@ impl Put<'_> {
             label: item.label.clone(),
             digest,
             state: hash(ctx.txn, after.as_ref()),
-            expires_ms: item.data["expires_ms"].as_u64().unwrap_or_default(),
+            expires_ms: item.data["expires_ms"]
+                .as_u64()
+                .map_or(0, |ms| ctx.txn.calendar().time_ms(Date::from_unix_ms(ms))),
             order: self.order,
             namespace_id: ctx.namespace,
             mount_id: ctx.mount.id,

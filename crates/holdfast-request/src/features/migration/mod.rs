@@ -208,7 +208,7 @@ fn status(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
             } else {
                 "running"
             },
-            json!({ "source": known.source, "index": known.index, "start_time": rfc3339(known.started_ms) }),
+            json!({ "source": known.source, "index": known.index, "start_time": rfc3339(ctx.txn.date(known.started_ms)) }),
         ),
     };
     let (last_run, suspended) = suspension::last_run(ctx.txn)?

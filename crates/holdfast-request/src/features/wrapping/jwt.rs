@@ -4,7 +4,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use holdfast_barrier::{HmacPurpose, Txn};
+use holdfast_barrier::{HmacPurpose, Txn, TxnError};
 use holdfast_contract::Client;
 use serde_json::json;
 use zeroize::Zeroizing;
@@ -16,16 +16,20 @@ const ADDRESS_BYTES_MAX: usize = 512;
 const LEEWAY_S: u64 = 5;
 
 /// The text of a new wrapping token, if the client has asked for a JWT.
-pub(super) fn requested(txn: &mut Txn, client: &Client, ttl_s: u64) -> Option<Zeroizing<String>> {
+pub(super) fn requested(
+    txn: &mut Txn,
+    client: &Client,
+    ttl_s: u64,
+) -> Result<Option<Zeroizing<String>>, TxnError> {
     let header = |name: &str| client.headers.get(name)?.to_str().ok();
-    if header("x-vault-wrap-format")?.trim() != "jwt" {
-        return None;
+    if header("x-vault-wrap-format").map(str::trim) != Some("jwt") {
+        return Ok(None);
     }
     let address = header("x-forwarded-proto").zip(header("host"));
     let address = address.map(|(scheme, host)| format!("{scheme}://{host}"));
     let mut id = [0; 32];
     txn.fill_random(&mut id);
-    let now_s = txn.stamp_ms() / 1000;
+    let now_s = txn.checked_date(txn.stamp_ms())?.unix_s();
     let claims = json!({
         "addr": address.filter(|url| url.len() <= ADDRESS_BYTES_MAX).unwrap_or_default(),
         "exp": now_s.saturating_add(ttl_s),
@@ -40,5 +44,5 @@ pub(super) fn requested(txn: &mut Txn, client: &Client, ttl_s: u64) -> Option<Ze
     let signature = txn.hmac(HmacPurpose::WRAPPING_JWT, &[token.as_bytes()]);
     token.push('.');
     URL_SAFE_NO_PAD.encode_string(signature, &mut token);
-    Some(token)
+    Ok(Some(token))
 }

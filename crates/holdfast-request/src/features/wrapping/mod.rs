@@ -81,7 +81,7 @@ pub(crate) fn wrap(
     let text = serde_json::to_string(&content)
         .map_err(|_| Refusal::Internal("response cannot be wrapped"))?;
     let ttl_s = ttl.as_secs().max(1);
-    let id = jwt::requested(txn, client, ttl_s);
+    let id = jwt::requested(txn, client, ttl_s)?;
     let created = create_wrapping_token(txn, namespace.id, id, None, ttl_s, path.to_owned())?;
     txn.store(
         &wrapped_name(namespace.id, &created.key),
@@ -93,7 +93,7 @@ pub(crate) fn wrap(
         token: created.token.to_string(),
         accessor: created.record.accessor,
         ttl_s,
-        creation_time: rfc3339(created.record.created_ms),
+        creation_time: rfc3339(txn.date(created.record.created_ms)),
         creation_path: path.to_owned(),
         wrapped_accessor: wrapped_accessor.unwrap_or_default(),
     });

@@ -150,7 +150,7 @@ fn lookup(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let found = find(ctx, call)?;
     Ok(Reply::json(json!({
         "creation_path": found.record.path,
-        "creation_time": rfc3339(found.record.created_ms),
+        "creation_time": rfc3339(ctx.txn.date(found.record.created_ms)),
         "creation_ttl": found.record.ttl_s,
     })))
 }

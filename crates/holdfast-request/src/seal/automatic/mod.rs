@@ -7,7 +7,7 @@ pub(crate) mod routes;
 
 use crate::base::Base;
 use holdfast_barrier::{
-    AutomaticSealError, Barrier, CommitError, SealReport, SealState, SealStatus,
+    AutomaticSealError, Barrier, Calendar, CommitError, SealReport, SealState, SealStatus,
 };
 use holdfast_contract::{Fields, Refusal, Reply};
 use holdfast_types::rfc3339;
@@ -87,7 +87,11 @@ pub(crate) async fn automatic_seals(base: &Base) -> Result<Reply, Refusal> {
     let reports = base.barrier.seal_reports().await;
     let reports = reports.map_err(|why| base.fault(&why))?;
     let node_id = base.barrier.replica().status().node.0;
-    let seals = reports.iter().map(shown_report).collect();
+    let calendar = base.clock_status()?.calendar;
+    let seals = reports
+        .iter()
+        .map(|report| shown_report(&calendar, report))
+        .collect();
     Ok(Reply::json(json!(AutoSeals { node_id, seals })))
 }
 
@@ -122,7 +126,7 @@ fn name(fields: &Fields) -> Result<&str, Refusal> {
     name.ok_or_else(|| Refusal::field("name", "is required"))
 }
 
-fn shown_report(report: &SealReport) -> AutoSeal {
+fn shown_report(calendar: &Calendar, report: &SealReport) -> AutoSeal {
     let (state, error) = match &report.state {
         SealState::Works => (AutoSealState::Works, None),
         SealState::Fails(error) => (AutoSealState::Fails, Some(error.to_string())),
@@ -132,7 +136,7 @@ fn shown_report(report: &SealReport) -> AutoSeal {
     AutoSeal {
         name: report.name.clone(),
         kind: report.kind.clone(),
-        created_time: report.created_ms.map(rfc3339),
+        created_time: report.created_ms.map(|ms| rfc3339(calendar.date(ms))),
         state,
         error,
     }

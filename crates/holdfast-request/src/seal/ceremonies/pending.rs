@@ -121,7 +121,7 @@ fn add_open(barrier: &Barrier, txn: &mut Txn, pending: &mut Vec<Json>) -> Result
             "ceremony": describe(&open),
             "required": required,
             "participants": shown_participants(&participants),
-            "expires": rfc3339(open.expires_ms),
+            "expires": rfc3339(txn.date(open.expires_ms)),
         }));
     }
     let verification = Verification::find(txn)?;

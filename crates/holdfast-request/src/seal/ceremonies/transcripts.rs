@@ -8,7 +8,7 @@ use holdfast_barrier::{
     TxnError, Verification,
 };
 use holdfast_contract::{Call, Fields, Refusal, Reply, SysContext};
-use holdfast_types::rfc3339;
+use holdfast_types::{Date, rfc3339};
 use serde_json::{Value as Json, json};
 
 /// Describes a ceremony with everything that the holders agree to. Holders compare a hash of this text, and its transcript
@@ -112,7 +112,7 @@ pub(crate) fn shown_participants(participants: &[Participant]) -> Json {
         }
         if let Some((node, time_ms)) = participant.given {
             shown["node_id"] = Json::from(node.0);
-            shown["time"] = Json::from(rfc3339(time_ms));
+            shown["time"] = Json::from(rfc3339(Date::from_unix_ms(time_ms)));
         }
         shown
     });
@@ -140,7 +140,7 @@ fn line(transcript: &Transcript) -> Result<String, Refusal> {
     }
     let shown = json!({
         "number": transcript.number,
-        "time": rfc3339(transcript.time_ms),
+        "time": rfc3339(Date::from_unix_ms(transcript.time_ms)),
         "ceremony": parse(&transcript.ceremony)?,
         "result": result,
         "required": transcript.required,
@@ -157,9 +157,12 @@ pub(crate) fn read(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal>
     let kept = ctx.txn.transcripts()?;
     let lines = kept.iter().map(line).collect::<Result<Vec<_>, _>>()?;
     let authority = members::authority(ctx.txn)?;
-    let signed = SignedTranscripts::sign(ctx.txn.audit_key(), &lines, ctx.stamp_ms(), |text| {
-        authority.map(|authority| authority.sign(text)).transpose()
-    });
+    let signed = SignedTranscripts::sign(
+        ctx.txn.audit_key(),
+        &lines,
+        ctx.txn.date(ctx.stamp_ms()).unix_ms(),
+        |text| authority.map(|authority| authority.sign(text)).transpose(),
+    );
     let signed = signed.map_err(|_| Refusal::Internal("certificate authority"))?;
     Ok(Reply::json(json!({ "file": signed.file(&lines) })))
 }

@@ -9,11 +9,11 @@ use crate::seal::ceremonies::{commit_ceremony, refused_share};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use holdfast_barrier::{
-    Barrier, Ceremony, CeremonyKind, Completed, Custody, FormatGate, HeldKey, HolderContext,
-    Participant, SealConfig, ShareSeal, Txn,
+    Barrier, Calendar, Ceremony, CeremonyKind, Completed, Custody, FormatGate, HeldKey,
+    HolderContext, Participant, SealConfig, ShareSeal, Txn,
 };
 use holdfast_contract::{Call, Fields, Refusal, Reply, SysContext};
-use holdfast_types::rfc3339;
+use holdfast_types::{Date, rfc3339};
 use holdfast_wire::{CustodyCounts, HolderCustody, response};
 use serde_json::{Value as Json, json};
 
@@ -27,6 +27,7 @@ pub(crate) struct Roster {
     /// The holders of the pending rekey.
     proposed: Vec<String>,
     pub(super) now_ms: u64,
+    pub(super) calendar: Calendar,
 }
 
 impl Roster {
@@ -37,6 +38,7 @@ impl Roster {
             custody: Some(txn.custody()?),
             proposed: rekey.map(|rekey| rekey.holders.clone()).unwrap_or_default(),
             now_ms: txn.stamp_ms(),
+            calendar: txn.calendar().clone(),
         })
     }
 
@@ -48,6 +50,7 @@ impl Roster {
                 custody: None,
                 proposed: Vec::new(),
                 now_ms: 0,
+                calendar: Calendar::default(),
             }),
             Err(why) => Err(why),
         }
@@ -60,7 +63,8 @@ impl Roster {
 
     fn is_recent(&self, seal: &ShareSeal, share: u8) -> bool {
         // A proof that a wrong clock dated years ahead must not count for years.
-        let age_days = |time_ms: u64| time_ms.abs_diff(self.now_ms) / 86_400_000;
+        let age_days =
+            |time_ms: u64| time_ms.abs_diff(self.calendar.date(self.now_ms).unix_ms()) / 86_400_000;
         (self.proofs(seal, share).iter()).any(|(_, time_ms)| age_days(*time_ms) < PROOF_DAYS_MAX)
     }
 
@@ -75,7 +79,9 @@ impl Roster {
     fn shown_holder(&self, seal: &ShareSeal, share: u8) -> Json {
         let (holder, proofs) = (seal.holder(share), self.proofs(seal, share));
         let keys = holder.map_or(&[][..], |holder| &holder.keys);
-        let time = |proof: Option<&(String, u64)>| proof.map(|(_, time_ms)| rfc3339(*time_ms));
+        let time = |proof: Option<&(String, u64)>| {
+            proof.map(|(_, time_ms)| rfc3339(Date::from_unix_ms(*time_ms)))
+        };
         let shown_key = |key: &HeldKey| {
             let last = time(proofs.iter().find(|(with, _)| *with == key.recipient));
             let mut shown =

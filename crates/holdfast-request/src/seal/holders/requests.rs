@@ -224,7 +224,7 @@ async fn status(host: &dyn CeremonyHost, recipient: &str) -> Result<Json, Refusa
     status["root_token"] = json!(token.map(|token| json!({
         "id": token.id,
         "encrypted": BASE64_STANDARD.encode(&token.encrypted),
-        "expires": rfc3339(token.expires_ms),
+        "expires": rfc3339(roster.calendar.date(token.expires_ms)),
     })));
     Ok(status)
 }

@@ -107,7 +107,7 @@ fn key_status(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let active = terms.last().ok_or(Refusal::Internal("key ring"))?;
     Ok(Reply::doubled(json!({
         "term": active.term,
-        "install_time": rfc3339(active.created_ms),
+        "install_time": rfc3339(ctx.txn.date(active.created_ms)),
         "encryptions": 0,
     })))
 }
@@ -150,7 +150,7 @@ fn status(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     let terms = ctx.txn.key_terms();
     let in_use = terms.iter().filter(|term| term.is_in_use());
     let in_use: Vec<Json> = in_use
-        .map(|term| json!({ "term": term.term, "install_time": rfc3339(term.created_ms) }))
+        .map(|term| json!({ "term": term.term, "install_time": rfc3339(ctx.txn.date(term.created_ms)) }))
         .collect();
     let active = terms.last().map_or(0, |term| term.term);
     let progress = Progress::load(ctx.txn)?;
@@ -160,7 +160,7 @@ fn status(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     } else {
         "running"
     };
-    let time = |at_ms: u64| (at_ms > 0).then(|| rfc3339(at_ms));
+    let time = |at_ms: u64| (at_ms > 0).then(|| rfc3339(ctx.txn.date(at_ms)));
     let progress = progress.as_deref().cloned().unwrap_or_default();
     let retired = ctx.txn.batch_key_retired_ms();
     Ok(Reply::json(json!({
@@ -174,6 +174,6 @@ fn status(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
         "started": time(progress.started_ms),
         "finished": time(progress.finished_ms),
         "retired_root_keys": ctx.txn.count_retired_root_keys()?,
-        "retired_batch_keys_until": retired.map(|at_ms| rfc3339(at_ms + BATCH_KEY_KEPT_MS)),
+        "retired_batch_keys_until": retired.map(|at_ms| rfc3339(ctx.txn.date(at_ms + BATCH_KEY_KEPT_MS))),
     })))
 }

@@ -217,7 +217,7 @@ impl Restore {
         let question = format!(
             "Replace the whole state of the cluster with that of cluster {} at {}? All tokens are revoked, and the cluster is sealed.",
             snapshot.header.cluster_name,
-            rfc3339(snapshot.header.time_ms)
+            rfc3339(snapshot.header.date())
         );
         session.confirm_unless_vault(&question, self.yes)?;
         let mut progress = Progress::new("sent", Some(length));
@@ -261,7 +261,7 @@ impl Restore {
         }
         session.out.line(&format!(
             "If the snapshot is from another cluster, AppRole secret IDs that were destroyed after {} are valid again. To revoke all that predate the restore: holdfast operator snapshot end-secret-ids",
-            rfc3339(snapshot.header.time_ms)
+            rfc3339(snapshot.header.date())
         ))
     }
 }
@@ -283,7 +283,7 @@ fn described(header: &SnapshotHeader, end: &SnapshotEnd, length: u64) -> Map<Str
         "cluster_name": header.cluster_name,
         "cluster_id": header.cluster.to_string(),
         "index": header.index,
-        "time": rfc3339(header.time_ms),
+        "time": rfc3339(header.date()),
         "records": end.records,
         "bytes": length,
         "digest": hex::encode(end.digest),
