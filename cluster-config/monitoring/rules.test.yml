@@ -262,6 +262,29 @@ tests:
         eval_time: 85m
         exp_samples:
           - { labels: '{peer="2"}', value: 1 }
+  - name: HoldfastDateUnknown
+    interval: 1m
+    input_series:
+      - { series: 'up{job="holdfast", cluster="c", instance="a"}', values: '1x90' }
+      - { series: 'holdfast_clock_gap_seconds{cluster="c", instance="a"}', values: '-20x90' }
+      - { series: 'holdfast_raft_state_age_seconds{cluster="c", instance="a"}', values: '0x90' }
+      - { series: 'holdfast_scheduled_snapshot_age_seconds{cluster="c", instance="a"}', values: '0+60x90' }
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 85m
+        exp_samples:
+          - { labels: '{alertname="HoldfastDateUnknown"}', value: 1 }
+  - name: HoldfastTimeJumped
+    interval: 1m
+    input_series:
+      - { series: 'up{job="holdfast", cluster="c", instance="a"}', values: '1x90' }
+      - { series: 'holdfast_clock_unconfirmed_jump_seconds{cluster="c", instance="a"}', values: '-90000x90' }
+      - { series: 'holdfast_scheduled_snapshot_age_seconds{cluster="c", instance="a"}', values: '0+60x90' }
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 85m
+        exp_samples:
+          - { labels: '{alertname="HoldfastTimeJumped"}', value: 1 }
   - name: HoldfastWarning
     interval: 1m
     input_series:

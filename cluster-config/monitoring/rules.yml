@@ -99,6 +99,15 @@ groups:
         annotations:
           summary: "The disks of {{ $labels.cluster }} are full: new secrets are refused"
           runbook: "docs/operations/runbooks.md#holdfaststoringrefused"
+      - alert: HoldfastDateUnknown
+        expr: >-
+          max by (cluster) (abs(holdfast_clock_gap_seconds) and on (cluster, instance) holdfast_raft_state_age_seconds < 5) > 15
+        for: 2m
+        labels:
+          severity: page
+        annotations:
+          summary: "The date of {{ $labels.cluster }} differs from its clocks by {{ $value | humanizeDuration }}"
+          runbook: "docs/operations/runbooks.md#holdfastdateunknown"
       - alert: HoldfastAuditFailing
         expr: >-
           sum by (cluster, instance, device) (rate(holdfast_audit_failures_total[5m])) > 0
@@ -177,6 +186,14 @@ groups:
         annotations:
           summary: "Clock skew of {{ $value }} s on node {{ $labels.peer }} of {{ $labels.cluster }}"
           runbook: "docs/operations/runbooks.md#holdfastclockoff"
+      - alert: HoldfastTimeJumped
+        expr: >-
+          max by (cluster) (abs(holdfast_clock_unconfirmed_jump_seconds)) > 0
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The date of {{ $labels.cluster }} jumped by {{ $value | humanizeDuration }}"
+          runbook: "docs/operations/runbooks.md#holdfasttimejumped"
       - alert: HoldfastWarning
         expr: >-
           max by (cluster, instance) (holdfast_warning) == 1

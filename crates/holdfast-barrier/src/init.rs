@@ -211,8 +211,7 @@ impl Barrier {
         // Only an initialized cluster can have an offset.
         let (keys, calendar) = (std::sync::Arc::new(keys), Calendar::default());
         let mut txn = Txn::new(view, keys, true, Some(0), wall_ms, calendar);
-        // The cluster's clock may not run yet.
-        txn.stamp_ahead_ms_max = u64::MAX;
+        txn.is_first = true;
         let [config_key, keyring_key] = rows;
         txn.system = vec![
             put(config_key, config.encode()),

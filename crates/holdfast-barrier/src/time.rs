@@ -24,6 +24,16 @@ pub struct ClockStatus {
     pub gap_ms: i64,
 }
 
+impl ClockStatus {
+    /// The last jump of time in milliseconds, while it is unconfirmed; otherwise 0.
+    #[must_use]
+    pub fn unconfirmed_jump_ms(&self) -> i64 {
+        self.calendar
+            .unconfirmed_jump(self.now_ms)
+            .map_or(0, |jump| jump.by_ms)
+    }
+}
+
 impl Barrier {
     /// Compares the local state with the clocks.
     ///
@@ -65,8 +75,17 @@ impl Txn {
         now_ms
     }
 
+    const fn stamp_ahead_ms_max(&self) -> u64 {
+        if self.is_first {
+            u64::MAX
+        } else {
+            STAMP_AHEAD_MS_MAX
+        }
+    }
+
     fn indicated_ms(&self) -> u64 {
-        self.calendar.indicated_ms(Date::from_unix_ms(self.wall_ms))
+        self.calendar()
+            .indicated_ms(Date::from_unix_ms(self.wall_ms))
     }
 
     /// The cluster time to write into what is made now: by this node's clock, held to within two seconds after
@@ -78,7 +97,7 @@ impl Txn {
         let valid_until_ms = if stamp_ms < self.indicated_ms() {
             self.view.position().time_ms
         } else {
-            stamp_ms.saturating_add(self.stamp_ahead_ms_max)
+            stamp_ms.saturating_add(self.stamp_ahead_ms_max())
         };
         self.depends_on(|reads| reads.add_deadline(valid_until_ms.saturating_add(1)));
         stamp_ms
@@ -89,7 +108,7 @@ impl Txn {
     pub fn rough_stamp_ms(&self) -> u64 {
         let now = self.view.position().time_ms;
         self.indicated_ms()
-            .clamp(now, now.saturating_add(self.stamp_ahead_ms_max))
+            .clamp(now, now.saturating_add(self.stamp_ahead_ms_max()))
     }
 
     /// The age of the view in milliseconds. Without contact to a leader since this node's start, only its clock tells.
@@ -99,16 +118,23 @@ impl Txn {
             .unwrap_or_else(|| self.indicated_ms().abs_diff(self.view.position().time_ms))
     }
 
+    /// This node's own clock, which dates ceremonies, because sealed nodes take part in them.
+    #[must_use]
+    pub const fn wall_date(&self) -> Date {
+        Date::from_unix_ms(self.wall_ms)
+    }
+
     /// Converts between cluster time and dates.
     #[must_use]
-    pub const fn calendar(&self) -> &Calendar {
-        &self.calendar
+    pub fn calendar(&self) -> &Calendar {
+        static EMPTY: Calendar = Calendar::EMPTY;
+        self.calendar.as_deref().unwrap_or(&EMPTY)
     }
 
     /// The date of a cluster time, for display.
     #[must_use]
     pub fn date(&self, time_ms: u64) -> Date {
-        self.calendar.date(time_ms)
+        self.calendar().date(time_ms)
     }
 
     /// The date of a cluster time, for what is issued, verified or deleted by it.
@@ -135,7 +161,8 @@ impl Txn {
     /// The jumps of time that nobody has confirmed. Meanwhile nothing but keys and expired credentials is deleted for its age.
     #[must_use]
     pub fn unconfirmed_jump(&self) -> Option<TimeJump> {
-        self.calendar.unconfirmed_jump(self.view.position().time_ms)
+        self.calendar()
+            .unconfirmed_jump(self.view.position().time_ms)
     }
 
     /// Confirms the jumps of time.
@@ -147,7 +174,7 @@ impl Txn {
         if self.unconfirmed_jump().is_none() {
             return Ok(());
         }
-        let mut calendar = self.calendar.clone();
+        let mut calendar = self.calendar().clone();
         calendar.confirm();
         self.replace_system_row(SystemKey::Calendar, calendar.encode())
     }

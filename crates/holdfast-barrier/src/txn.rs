@@ -13,7 +13,6 @@ use crate::rotate_records::place_of;
 use crate::scan_guard::ScanGuard;
 use crate::stored::{self, Stored};
 use crate::tally::Tally;
-use crate::time::STAMP_AHEAD_MS_MAX;
 use crate::unshared::OptionalRead;
 use holdfast_crypto::{AuditKey, Keyring, RecordContext};
 use holdfast_machine::{
@@ -150,9 +149,10 @@ pub struct Txn {
     /// How old the view was at most when it was taken, milliseconds, if the node could tell.
     age_ms: Option<u64>,
     pub(crate) wall_ms: u64,
-    pub(crate) calendar: Calendar,
-    /// How far this node's clock may be ahead of the machine's in what is written, milliseconds.
-    pub(crate) stamp_ahead_ms_max: u64,
+    /// `None` for the default. Every request's future has room for several transactions.
+    pub(crate) calendar: Option<Box<Calendar>>,
+    /// It is the first of its cluster, whose time may not run yet.
+    pub(crate) is_first: bool,
     /// Counted when it commits.
     pub(crate) tallies: Vec<Tally>,
     /// See [`Txn::identify`].
@@ -191,8 +191,8 @@ impl Txn {
             marked_tokens: BTreeSet::new(),
             age_ms,
             wall_ms,
-            calendar,
-            stamp_ahead_ms_max: STAMP_AHEAD_MS_MAX,
+            calendar: (calendar != Calendar::EMPTY).then(|| Box::new(calendar)),
+            is_first: false,
             tallies: Vec::new(),
             id: None,
         }

@@ -45,6 +45,13 @@ pub struct TimeJump {
 }
 
 impl Calendar {
+    /// The default.
+    pub const EMPTY: Self = Self {
+        offsets: Vec::new(),
+        jump: None,
+        not_before_ms: 0,
+    };
+
     /// The calendar of a view.
     ///
     /// # Errors

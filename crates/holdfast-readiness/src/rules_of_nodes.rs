@@ -15,8 +15,8 @@ const CA_ADVICE_DAYS: i64 = 365;
 const CA_SERIOUS_DAYS: i64 = 30;
 /// Clock skew in milliseconds from which it is reported.
 const CLOCK_ADVICE_MS: u64 = 1_000;
-/// The cluster's time may be this many milliseconds ahead of all clocks.
-const CLUSTER_TIME_AHEAD_MS: u64 = 60_000;
+/// Beyond this many milliseconds between the cluster's date and the clocks, nodes issue no dates.
+const DATE_GAP_MS: u64 = 15_000;
 const SILENT: &str = "it does not answer the others";
 
 pub(crate) fn disks(facts: &Facts, checked: &mut Checked) -> Fact<()> {
@@ -217,18 +217,30 @@ pub(crate) fn clocks(facts: &Facts, checked: &mut Checked) -> Fact<()> {
         );
     }
     let nodes = checked.of_nodes(facts, |node| &node.own)?.into_iter();
-    let ahead = nodes.filter_map(|(id, own)| {
-        checked.reported(id, "the cluster's time", own.cluster_time_ahead_ms)
-    });
-    if let Some(ahead_ms @ CLUSTER_TIME_AHEAD_MS..) = ahead.min() {
+    let times: Vec<_> = nodes
+        .filter_map(|(id, own)| {
+            let gaps = own.cluster_time_ahead_ms.zip(own.cluster_time_behind_ms);
+            checked.reported(id, "the cluster's time", gaps.zip(own.unconfirmed_jump_ms))
+        })
+        .collect();
+    let ahead_ms = times.iter().map(|((ahead_ms, _), _)| *ahead_ms).min();
+    let behind_ms = times.iter().map(|((_, behind_ms), _)| *behind_ms).min();
+    for (gap_ms, side) in [(ahead_ms, "ahead of"), (behind_ms, "behind")] {
+        if let Some(gap_ms @ DATE_GAP_MS..) = gap_ms {
+            checked.add(
+                Weight::Serious,
+                format!("The cluster's time is {} s {side} the nodes' clocks", gap_ms / 1000),
+                "certificates, identity tokens, TOTP, and logins with a JWT or certificate are refused",
+                "correct the clocks; dates follow within a minute once there is a leader and all nodes are upgraded",
+            );
+        }
+    }
+    if let Some((_, jump_ms)) = times.iter().find(|(_, jump_ms)| *jump_ms != 0) {
         checked.add(
-            Weight::Serious,
-            format!(
-                "The cluster's time is {} s ahead of the nodes' clocks",
-                ahead_ms / 1000
-            ),
-            "nothing expires until the clocks reach it, and new certificates are not yet valid",
-            "if the clocks are right, wait, or restore an earlier snapshot into a new cluster",
+            Weight::Advice,
+            format!("The cluster's date jumped by {:+.1} days, through a long shutdown or a change of the clocks", *jump_ms as f64 / 86_400_000.0),
+            "tidy and the deletion of earlier snapshots wait for up to seven days",
+            "if the clocks are right: holdfast write -f sys/clock/confirm",
         );
     }
     faults(facts, checked, "clocks")

@@ -60,8 +60,11 @@ pub struct MemberView {
 pub struct AnsweringNode {
     pub node_id: u64,
     pub data_format: u32,
-    /// How far the cluster's time is ahead of this node's clock.
+    /// How far the cluster's date is ahead of the clocks, or behind them.
     pub cluster_time_ahead_ms: Option<u64>,
+    pub cluster_time_behind_ms: Option<u64>,
+    /// The last jump of time, while it is unconfirmed; otherwise 0.
+    pub unconfirmed_jump_ms: Option<i64>,
     pub metrics_read_time: Option<String>,
     pub peer_certificate_expires: Option<String>,
     pub api_certificate_expires: Option<String>,

@@ -9,12 +9,13 @@ use serde_json::{Map, Value as Json};
 use std::process::ExitCode;
 
 /// Printed fields of `sys/seal-status`, with their labels.
-const SEAL: [(&str, &str); 12] = [
+const SEAL: [(&str, &str); 13] = [
     ("type", "Seal type"),
     ("initialized", "Initialized"),
     ("sealed", "Sealed"),
     ("removed_from_cluster", "Removed from cluster"),
     ("trouble", "Trouble"),
+    ("clock_warning", "Clocks"),
     ("n", "Shares"),
     ("t", "Threshold"),
     ("progress", "Shares submitted"),

@@ -1,5 +1,6 @@
 //! The members of the cluster, their state, and snapshots.
 
+pub(crate) mod clock;
 pub(crate) mod gameday;
 pub(crate) mod members;
 pub(crate) mod own_state;

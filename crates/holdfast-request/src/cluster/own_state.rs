@@ -111,7 +111,7 @@ impl OwnState {
         };
         let (certificates, report) = (self.certificates(), self.report.lock().clone());
         let read_ms = self.metrics_read_ms.load(Ordering::Relaxed);
-        let (replica, wall_ms) = (base.barrier.replica(), base.barrier.environment().wall_ms());
+        let (replica, clock) = (base.barrier.replica(), base.clock_status()?);
         let view = replica.view().map_err(|why| base.fault(&why))?;
         let leases = replica.read_lease_status();
         let failing = devices
@@ -127,7 +127,9 @@ impl OwnState {
         let facts = AnsweringNode {
             node_id: id.0,
             data_format: view.format().map_err(|why| base.fault(&why))?,
-            cluster_time_ahead_ms: Some(view.position().time_ms.saturating_sub(wall_ms)),
+            cluster_time_ahead_ms: Some(clock.gap_ms.min(0).unsigned_abs()),
+            cluster_time_behind_ms: Some(clock.gap_ms.max(0).unsigned_abs()),
+            unconfirmed_jump_ms: Some(clock.unconfirmed_jump_ms()),
             metrics_read_time: (read_ms > 0).then(|| rfc3339(Date::from_unix_ms(read_ms))),
             peer_certificate_expires: time(certificates.peer),
             api_certificate_expires: time(certificates.api),

@@ -67,6 +67,9 @@ fn shown_seal(base: &Base, status: &SealStatus) -> Result<Json, Refusal> {
         shown["trouble"] = trouble.into();
     }
     automatic::show(status, &mut shown);
+    if status.initialized && status.sealed {
+        crate::cluster::clock::show_gap(base, &mut shown)?;
+    }
     let is_paused = base
         .barrier
         .is_outbound_paused()

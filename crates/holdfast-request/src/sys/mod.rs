@@ -64,6 +64,7 @@ pub(crate) static SYSTEM: Kind = Kind::new(
         ui_headers::ROUTES,
         plugins::ROUTES,
         versions::ROUTES,
+        crate::cluster::clock::ROUTES,
         leases::routes::ROUTES,
         approvals::routes::ROUTES,
         events::routes::ROUTES,

@@ -14,7 +14,7 @@ use crate::cluster::status::member_facts;
 use crate::features::anomalies::Accesses;
 use crate::seal::holders::custody::Roster;
 use holdfast_audit::Devices;
-use holdfast_barrier::{Barrier, Tally, Txn, TxnError};
+use holdfast_barrier::{Barrier, ClockStatus, Tally, Txn, TxnError};
 use holdfast_machine::{MemberStatus, ReplicaStatus, Role};
 use holdfast_readiness::health::ClusterHealth;
 use prometheus_client::registry::{Registry, Unit};
@@ -39,6 +39,7 @@ pub(super) fn measure(sources: &Sources<'_>) -> Registry {
     raft(&mut sheet, barrier, &status);
     read_leases(&mut sheet, sources.base, &status);
     peers(&mut sheet, &status);
+    clock(&mut sheet, barrier);
     storage(&mut sheet, barrier, &status);
     secrets(&mut sheet, barrier, sources.accesses);
     stored(&mut sheet, barrier);
@@ -95,6 +96,34 @@ fn node(sheet: &mut Sheet, base: &Base, certificates: Certificates, status: &Rep
         "certificate_expiry_timestamp",
         "Expiry time of this node's certificates, since the Unix epoch",
         expiry,
+    );
+}
+
+fn clock(sheet: &mut Sheet, barrier: &Barrier) {
+    let clock = barrier.clock_status().ok();
+    let mut add = |name, help, ms: fn(&ClockStatus) -> i64| {
+        sheet.seconds(
+            name,
+            help,
+            clock
+                .as_ref()
+                .map(|clock| (Labels::new(), ms(clock) as f64 / 1000.0)),
+        );
+    };
+    add(
+        "clock_gap",
+        "The majority's wall clock minus the cluster's date",
+        |clock| clock.gap_ms,
+    );
+    add(
+        "clock_offset",
+        "Cluster time minus the cluster's date: the sum of all corrections",
+        |clock| clock.calendar.offset_ms(),
+    );
+    add(
+        "clock_unconfirmed_jump",
+        "The last jump of the date by over a day, until it is confirmed; otherwise 0",
+        ClockStatus::unconfirmed_jump_ms,
     );
 }
 

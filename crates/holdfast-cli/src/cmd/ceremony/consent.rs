@@ -129,6 +129,9 @@ pub(crate) async fn name_cluster(session: &Session, given: Option<&str>) -> Resu
     if let (Some(name), Some(id)) = (seal["cluster_name"].as_str(), seal["cluster_id"].as_str()) {
         print_stderr(&one_line(&format!("Cluster {name} ({id})")));
     }
+    if let Some(warning) = seal["clock_warning"].as_str() {
+        print_stderr(&one_line(warning));
+    }
     Ok(())
 }
 

@@ -174,6 +174,9 @@ pub(super) fn offer_recovery(state: &mut Json, plan: &Json, kind: Option<&str>) 
 pub(super) fn show_cluster(session: &Session, state: &Json, sets: &Json) -> Result<(), Failure> {
     let name = one_line(&plain_text(&state["cluster_name"]));
     let id = plain_text(&state["cluster_id"]);
+    if let Some(warning) = state["clock_warning"].as_str() {
+        session.out.line(&one_line(warning))?;
+    }
     let active = read_set(sets, "active");
     let fingerprint = active.map(|set| grouped(&hex::encode(set.fingerprint())));
     session.out.line(&format!(

@@ -124,7 +124,9 @@ mod tests {
         };
         assert_eq!(series.outdated(&names, 2), [unfinished, unmarked]);
         assert_eq!(series.outdated(&names, 3), [unfinished]);
-        series.unmarked_from = None;
+        series.kept_until = Some("20260101T000000Z".to_owned());
+        assert_eq!(series.outdated(&names, 1), [unfinished, &names[1]]);
+        (series.unmarked_from, series.kept_until) = (None, None);
         assert_eq!(series.outdated(&names, 2), [unfinished]);
         assert_eq!(time_text(0), "19700101T000000Z");
     }

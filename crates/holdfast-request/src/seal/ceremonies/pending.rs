@@ -78,12 +78,15 @@ pub(crate) async fn pending(host: &dyn CeremonyHost) -> Result<Json, Refusal> {
         completed: ended,
         unavailable_nodes: Some(unavailable_nodes(&base.barrier)),
     };
-    let displayed = json!({
+    let mut displayed = json!({
         "cluster_id": cluster,
         "cluster_name": name,
         "named": config.is_some_and(|config| config.seals().any(|seal| !seal.holders.is_empty())),
         "recovery": plans.max_by_key(|plan| (plan["approvals"].as_u64(), plan["node_id"].as_u64())),
     });
+    if status.initialized && status.sealed {
+        crate::cluster::clock::show_gap(base, &mut displayed)?;
+    }
     Ok(response(&facts, displayed))
 }
 

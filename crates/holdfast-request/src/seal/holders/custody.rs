@@ -37,7 +37,9 @@ impl Roster {
             config: txn.trusted_seal_config()?,
             custody: Some(txn.custody()?),
             proposed: rekey.map(|rekey| rekey.holders.clone()).unwrap_or_default(),
-            now_ms: txn.stamp_ms(),
+            now_ms: txn
+                .now_ms()
+                .max(txn.calendar().indicated_ms(txn.wall_date())),
             calendar: txn.calendar().clone(),
         })
     }

@@ -46,6 +46,7 @@ struct Holders<'a> {
     cluster: &'a str,
     cluster_id: &'a str,
     share_set: String,
+    clock_warning: &'a str,
     unsealed: bool,
     named: bool,
     /// Loading the page again would lose a named holder's key, or the request for a recovery.
@@ -131,6 +132,7 @@ async fn show(browser: &Browser<'_>, error: &str) -> Result<Reply, Failure> {
         initialized: state["initialized"] == true,
         cluster_id: state["cluster_id"].as_str().unwrap_or_default(),
         share_set: grouped(&plain(&sets["fingerprint"])),
+        clock_warning: state["clock_warning"].as_str().unwrap_or_default(),
         unsealed: open,
         named: state["named"] == true,
         reloads: state["named"] != true && !recovers,
