@@ -17,7 +17,7 @@ pub struct Mutant {
 }
 
 /// All seeded bugs.
-pub static MUTANTS: [Mutant; 33] = [
+pub static MUTANTS: [Mutant; 37] = [
     // A leader acknowledges a write as soon as it is in its own log.
     mutant("ack-before-quorum", "durability"),
     // The log reports entries as durable before they are synced.
@@ -72,6 +72,14 @@ pub static MUTANTS: [Mutant; 33] = [
     mutant("rekey-keeps-keys", "unsealing"),
     // The health model takes every link between two running nodes for working.
     mutant("health-ignores-links", "can-stop"),
+    // Cluster time waits for wall clocks that were set back.
+    mutant("time-freezes", "overtime"),
+    // Cluster time follows the wall clocks back.
+    mutant("time-goes-back", "expiry"),
+    // Cluster time jumps although every node is sealed.
+    mutant("time-jumps-sealed", "early-expiry"),
+    // Dates are issued before the offset is corrected.
+    mutant("time-unchecked", "dates"),
     // An entry is committed and applied before every holder of a read lease has received it.
     lease_mutant("applied-unreleased", "linearizability"),
     // A holder uses its lease before it has applied the lease's floor.

@@ -30,6 +30,9 @@ pub(crate) struct Args {
     /// Enable read leases, let the monotonic clocks drift, and aim the faults at the leases.
     #[arg(long)]
     pub(crate) read_leases: bool,
+    /// After the other faults, step and correct the wall clocks of one, most or all nodes.
+    #[arg(long)]
+    pub(crate) clock_steps: bool,
     /// Virtual seconds during which faults are injected; four times as many between distant regions [default: 20, or 8
     /// with read leases].
     #[arg(long, value_name = "SECONDS")]
@@ -49,7 +52,7 @@ pub(crate) struct Args {
     #[arg(
         long,
         value_name = "WHAT",
-        conflicts_with_all = ["jobs", "replay", "read_leases", "trouble", "traces", "mutant"]
+        conflicts_with_all = ["jobs", "replay", "read_leases", "clock_steps", "trouble", "traces", "mutant"]
     )]
     pub(crate) measure: Option<Measurement>,
 }
@@ -58,6 +61,7 @@ impl Args {
     /// The options of its runs, with read leases if the arguments or a seeded bug ask for them.
     pub(crate) fn options(&self, needs_leases: bool) -> Options {
         let mut options = Options::new(self.read_leases || needs_leases);
+        options.clock_steps = self.clock_steps;
         if let Some(seconds) = self.trouble {
             options.fault_duration = Duration::from_secs(seconds);
         }

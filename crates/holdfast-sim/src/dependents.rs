@@ -14,10 +14,13 @@ path "auth/token/create" { capabilities = ["update"] }"#;
 pub(crate) async fn enable(cluster: &Cluster) -> Result<(), SetupError> {
     let role = json!({ "allow_any_name": true, "key_type": "ed25519", "ttl": "1h", "generate_lease": true });
     for (path, body) in [
-        ("sys/mounts/pki", json!({ "type": "pki" })),
+        (
+            "sys/mounts/pki",
+            json!({ "type": "pki", "config": { "max_lease_ttl": "8760h" } }),
+        ),
         (
             "pki/root/generate/internal",
-            json!({ "common_name": "ca", "key_type": "ed25519" }),
+            json!({ "common_name": "ca", "key_type": "ed25519", "ttl": "8760h" }),
         ),
         ("pki/config/crl", json!({ "auto_rebuild": true })),
         ("pki/roles/leased", role),

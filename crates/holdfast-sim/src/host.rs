@@ -13,7 +13,7 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 /// The time on every node's clock at the start of a run, in milliseconds since the Unix epoch.
-const EPOCH_MS: u64 = 1_700_000_000_000;
+pub(crate) const EPOCH_MS: u64 = 1_700_000_000_000;
 
 /// Duration of blocking work, such as applying entries or reading and writing part of a snapshot. In milliseconds,
 /// the resolution of timers.

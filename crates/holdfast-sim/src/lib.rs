@@ -20,6 +20,7 @@
 
 mod accounts;
 mod can_stop;
+mod clock_steps;
 mod cluster;
 mod committed_log;
 mod dependents;

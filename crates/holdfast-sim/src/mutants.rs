@@ -24,6 +24,7 @@ pub(crate) fn activate(name: &str, args: &Args) -> Result<(&'static Mutant, Opti
         lying_disks: name == "lying-disks",
         early_seal: name == "seal-keeps-key",
         excess_drift: name == "drift-beyond-bound",
+        clock_steps: args.clock_steps || name.starts_with("time-"),
         ..args.options(mutant.needs_leases)
     };
     Ok((mutant, options))

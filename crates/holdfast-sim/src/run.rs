@@ -2,6 +2,7 @@
 
 use crate::accounts;
 use crate::can_stop;
+use crate::clock_steps;
 use crate::cluster::Cluster;
 use crate::dependents;
 use crate::evidence;
@@ -50,6 +51,8 @@ pub struct Options {
     /// With read leases, some monotonic clocks are far slower than the bound allows. This is a control:
     /// `linearizability` must detect the stale reads.
     pub excess_drift: bool,
+    /// The run ends with steps of the wall clocks, instead of the checks `unsealing` and `can-stop`.
+    pub clock_steps: bool,
 }
 
 impl Options {
@@ -64,6 +67,7 @@ impl Options {
             early_seal: false,
             read_leases,
             excess_drift: false,
+            clock_steps: false,
         }
     }
 }
@@ -268,7 +272,7 @@ async fn simulate(seed: u64, options: Options) -> Outcome {
     if invariants.violations.is_empty()
         && verdicts.iter().all(|verdict| verdict.ruling == Ruling::Ok)
     {
-        match check_recovered(&cluster).await {
+        match check_recovered(&cluster, options).await {
             Ok(counts) => exercised.extend(counts),
             Err((checker, what)) => invariants.report(&trace, checker, what),
         }
@@ -296,7 +300,15 @@ async fn simulate(seed: u64, options: Options) -> Outcome {
 /// The checks that disturb the cluster. Returns the counts that they can have raised. An error has the name of its checker.
 async fn check_recovered(
     cluster: &Cluster,
+    options: Options,
 ) -> Result<BTreeMap<&'static str, u64>, (&'static str, String)> {
+    if options.clock_steps {
+        Box::pin(clock_steps::check(cluster)).await?;
+        let counts = cluster.operator.counts();
+        return Ok(clock_steps::KINDS
+            .map(|kind| (kind, counts.get(kind).copied().unwrap_or(0)))
+            .into());
+    }
     unsealing::check(cluster)
         .await
         .map_err(|what| ("unsealing", what))?;
@@ -350,6 +362,9 @@ fn exercised(
     counts.insert("abandoned-account", accounts::abandoned());
     counts.insert("policy-deletion", policies::check(cluster).0 as u64);
     counts.extend(cluster.operator.counts());
+    if options.clock_steps {
+        counts.remove("retired-shares-check");
+    }
     if options.read_leases {
         counts.retain(|name, count| *count > 0 || read_leases::REQUIRED.contains(name));
         counts.extend(read_leases::counts(cluster, history));

@@ -48,6 +48,24 @@ fn correct_clusters_pass_and_make_progress() {
     }
 }
 
+#[test]
+fn expiry_and_dates_survive_clock_steps() {
+    for seed in 0..3 {
+        let options = Options {
+            fault_duration: Duration::ZERO,
+            clock_steps: true,
+            ..Options::new(seed == 1)
+        };
+        let outcome = run(seed, options);
+        assert!(
+            outcome.passed(),
+            "seed {seed}: {:?}",
+            outcome.first_failure()
+        );
+        assert!(outcome.exercised.contains_key("step-of-all"));
+    }
+}
+
 /// Control: the loss caused by a disk that acknowledges unsynced writes must be detected.
 #[test]
 fn lost_writes_on_lying_disks_are_found() {

@@ -88,7 +88,7 @@ impl OperatorLog {
     }
 }
 
-struct Operator {
+pub(crate) struct Operator {
     cluster: Cluster,
     rng: Rng,
     /// The last snapshot.
@@ -99,13 +99,7 @@ struct Operator {
 
 /// Runs the operator until it is stopped.
 pub(crate) async fn run(cluster: Cluster) {
-    let rng = Rng::new(cluster.setup.seed, "key holders");
-    let mut operator = Operator {
-        may_restore: rng.percent(RESTORES_PERCENT),
-        saved: None,
-        cluster,
-        rng,
-    };
+    let mut operator = Operator::new(cluster);
     // For `unsealing`, which needs a snapshot from before the first rekey. It is not restored.
     drop(operator.save().await);
     operator.saved = None;
@@ -129,6 +123,16 @@ pub(crate) async fn run(cluster: Cluster) {
 }
 
 impl Operator {
+    pub(crate) fn new(cluster: Cluster) -> Self {
+        let rng = Rng::new(cluster.setup.seed, "key holders");
+        Self {
+            may_restore: rng.percent(RESTORES_PERCENT),
+            saved: None,
+            cluster,
+            rng,
+        }
+    }
+
     async fn step(&mut self) {
         let (what, result) = match self.rng.number(0..100) {
             0..40 => ("replace the shares", self.rekey().await),

@@ -39,7 +39,7 @@ fn write(parts: SnapshotWriter) -> Result<Bytes, String> {
 }
 
 impl Operator {
-    pub(super) async fn save(&mut self) -> Result<(), String> {
+    pub(crate) async fn save(&mut self) -> Result<(), String> {
         let (_, handle) = self.any_node().ok_or("the node is down")?;
         let sets = self.cluster.keys.lock().held().to_vec();
         let core = Arc::clone(&handle.core);
@@ -69,7 +69,7 @@ impl Operator {
     }
 
     /// Restores the last snapshot. Then the key holders unseal the cluster and create a root token.
-    pub(super) async fn restore(&mut self) {
+    pub(crate) async fn restore(&mut self) {
         let Some(saved) = self.saved.clone() else {
             return;
         };
