@@ -56,6 +56,8 @@ pub(crate) struct BodyBudget {
     limits: Limits,
     reserved: Arc<SlotPool>,
     small: Arc<SlotPool>,
+    /// For tiny bodies while `small` is in use, so that one tenant's writes stop no logins from the same address.
+    tiny: Arc<SlotPool>,
     large: Arc<Semaphore>,
     /// The half of `large` that one source can take.
     large_per_source: Mutex<BTreeMap<Source, Arc<Semaphore>>>,
@@ -100,6 +102,7 @@ impl BodyBudget {
             limits: limits.clone(),
             reserved: SlotPool::shared(limits.reserved_bodies),
             small: SlotPool::shared(limits.small_bodies),
+            tiny: SlotPool::shared(limits.small_bodies),
             large: Arc::new(Semaphore::new(units)),
             large_per_source: Mutex::default(),
             refused: Semaphore::new(REFUSED_AT_ONCE),
@@ -153,7 +156,12 @@ impl BodyBudget {
                 BodyClass::Reserved => &self.reserved,
                 BodyClass::WithToken | BodyClass::WithoutToken => &self.small,
             };
-            Arriving::Small(pool.take(source).ok_or_else(no_memory)?)
+            let is_tiny =
+                body.size_hint().exact().is_some() && declared <= self.limits.tiny_body_bytes;
+            let slot = pool
+                .take(source)
+                .or_else(|| is_tiny.then(|| self.tiny.take(source))?);
+            Arriving::Small(slot.ok_or_else(no_memory)?)
         };
         // A request that waits for its body uses memory, too.
         if declared > self.limits.small_body_bytes {

@@ -13,7 +13,9 @@ use holdfast_contract::{
     Effect, Incoming, Operation, Refusal, RequestSlot, is_revocation, network,
 };
 use holdfast_machine::Unavailable;
-use holdfast_request::{Answer, Core, Cors, FairQueue, LanePermits, LaneTicket, Load, UiHeaders};
+use holdfast_request::{
+    Answer, Core, Cors, FairQueue, LanePermits, LaneTicket, Load, QueueShare, Tenant, UiHeaders,
+};
 use parking_lot::Mutex;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -36,6 +38,11 @@ pub trait Pipeline: Send + Sync + 'static {
     /// Where the listener counts what it is doing, for the metrics.
     fn load(&self) -> Load {
         Load::default()
+    }
+
+    /// Whose turn a request takes.
+    fn tenant_of(&self, _incoming: &Incoming) -> Tenant {
+        Tenant::ROOT
     }
 
     /// Whether a game day isolates the node from its clients.
@@ -83,6 +90,10 @@ impl Pipeline for Core {
 
     fn isolation(&self) -> watch::Receiver<bool> {
         self.faults().isolation()
+    }
+
+    fn tenant_of(&self, incoming: &Incoming) -> Tenant {
+        self.tenant_of(incoming)
     }
 
     fn cors(&self) -> Option<Arc<Cors>> {
@@ -253,14 +264,16 @@ impl Dispatch {
 
     async fn run(&self, mut incoming: Incoming, origin: &Origin) -> Result<Answer, Refusal> {
         let lane = SlotLane::of(&incoming);
+        let mut tenant = Tenant::ROOT;
         if !matches!(lane, SlotLane::Init | SlotLane::Reserved) {
+            tenant = self.pipeline.tenant_of(&incoming);
             self.wait_for_index(&mut incoming, origin).await?;
         }
         let busy = || {
             self.load.turn_away();
             too_many()
         };
-        incoming.client.slot = self.slot(lane, origin).await.ok_or_else(busy)?;
+        incoming.client.slot = self.slot(lane, tenant, origin).await.ok_or_else(busy)?;
         let connection = origin.connection.in_use().ok_or_else(busy)?;
         // Until the end of this function: the answer of a request that was carried out must not be replaced.
         let _place = match &origin.place {
@@ -293,11 +306,14 @@ impl Dispatch {
     }
 
     /// Waits for a request slot. `None` if the queue is full or too slow.
-    async fn slot(&self, lane: SlotLane, origin: &Origin) -> Option<RequestSlot> {
+    async fn slot(&self, lane: SlotLane, tenant: Tenant, origin: &Origin) -> Option<RequestSlot> {
         let deadline = Instant::now() + self.limits.queue_time;
-        let own = self.permit(lane, origin, deadline).await?;
+        let own = self.permit(lane, tenant, origin, deadline).await?;
         let general = match lane {
-            SlotLane::Write => Some(self.permit(SlotLane::General, origin, deadline).await?),
+            SlotLane::Write => Some(
+                self.permit(SlotLane::General, tenant, origin, deadline)
+                    .await?,
+            ),
             _ => None,
         };
         Some(RequestSlot::new(
@@ -323,6 +339,7 @@ impl Dispatch {
     async fn permit(
         &self,
         lane: SlotLane,
+        tenant: Tenant,
         origin: &Origin,
         deadline: Instant,
     ) -> Option<LaneTicket<SlotLane>> {
@@ -330,9 +347,13 @@ impl Dispatch {
             lane.permits(&self.limits, self.slots()),
             network(origin.remote.ip()),
         );
+        let share = match lane {
+            SlotLane::Revocation => QueueShare::Revocation(tenant),
+            _ => QueueShare::General(tenant),
+        };
         let mut ticket = self
             .queue
-            .join(lane, permits, Some(source), origin.body.weight());
+            .join(lane, permits, share, Some(source), origin.body.weight());
         let Ok(is_granted) = timeout_at(deadline, ticket.is_granted()).await else {
             ticket.time_out();
             return None;

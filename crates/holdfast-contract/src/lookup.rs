@@ -17,6 +17,7 @@
 use holdfast_types::NamespaceId;
 use std::any::Any;
 use std::future::Future;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,6 +39,12 @@ pub trait Lookup: Any + Clone + PartialEq + Send + Sync {
     /// others.
     fn system(&self) -> u64 {
         0
+    }
+
+    /// Names the record of the mount for which a computation is, if concurrent requests would each do it
+    /// although only one can commit. On each node, they then wait for the first.
+    fn sole_use(&self) -> Option<&str> {
+        None
     }
 
     /// For a question that creates the secret of a pending lease: the lease's new data, if the answer
@@ -128,6 +135,8 @@ pub struct Waiting {
     pub work: Work,
     /// See [`Lookup::system`].
     pub system: u64,
+    /// A hash of [`Lookup::sole_use`].
+    pub sole_use: Option<u64>,
     /// The work.
     pub run: BoxFuture<'static, Answered>,
     /// The question that it answers.
@@ -142,6 +151,9 @@ impl Waiting {
         Self {
             work: Q::WORK,
             system: question.system(),
+            sole_use: question
+                .sole_use()
+                .map(|name| BuildHasherDefault::<DefaultHasher>::new().hash_one(name)),
             run: Box::pin(async move {
                 let answer = asked.run().await;
                 let found = answer.as_ref().ok();

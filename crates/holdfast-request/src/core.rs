@@ -102,6 +102,12 @@ impl Core {
         self
     }
 
+    /// Whose turn a request takes. It reads no state.
+    #[must_use]
+    pub fn tenant_of(&self, incoming: &Incoming) -> crate::Tenant {
+        self.base.tenants.of(incoming)
+    }
+
     /// Lets engines use keys in the node's HSMs.
     #[must_use]
     pub fn with_modules(mut self, modules: Arc<dyn KeyModules>) -> Self {

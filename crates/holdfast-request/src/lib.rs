@@ -27,8 +27,9 @@ mod seal;
 mod sys;
 mod telemetry;
 
-pub use base::fair_queue::{FairQueue, LanePermits, LaneTicket};
+pub use base::fair_queue::{FairQueue, LanePermits, LaneTicket, QueueShare};
 pub use base::load::{Busy, Load};
+pub use base::tenants::Tenant;
 pub use base::waiting::WaitLimits;
 pub use base::{NodeInfo, index};
 pub use cluster::gameday::injector::FaultInjector;

@@ -27,6 +27,10 @@ impl Lookup for GenerateRsa {
     type Answer = PrivateKey;
     const WORK: Work = Work::Cpu;
 
+    fn sole_use(&self) -> Option<&str> {
+        Some(self.1.as_str()).filter(|purpose| !purpose.is_empty())
+    }
+
     fn run(&self) -> BoxFuture<'_, Result<PrivateKey, LookupError>> {
         Box::pin(async {
             let mut filled = true;

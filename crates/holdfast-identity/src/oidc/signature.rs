@@ -127,6 +127,10 @@ impl Lookup for Generate {
     type Answer = Pair;
     const WORK: Work = Work::Cpu;
 
+    fn sole_use(&self) -> Option<&str> {
+        Some("OIDC keys")
+    }
+
     fn run(&self) -> BoxFuture<'_, Result<Pair, LookupError>> {
         let pair = generate(self.algorithm);
         let failed = || LookupError::Failed("the key cannot be generated".to_owned());

@@ -13,6 +13,7 @@ use super::{failures, stranded_leases, sync};
 use crate::background::jobs;
 use crate::background::removal;
 use crate::base::Base;
+use crate::base::tenants::{Tenant, fits};
 use crate::base::{migration, outbound};
 use crate::cluster::snapshots::restored;
 use crate::features::anomalies;
@@ -25,7 +26,7 @@ use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
 use holdfast_contract::{Kinds, Purpose, Refusal};
 use holdfast_lease::{DueItem, Expiring, LeaseId, due_after, leases, reschedule, unschedule};
 use holdfast_types::{Class, MountId, NamespaceId};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -154,7 +155,7 @@ async fn run_hourly(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
 
 async fn run_due(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
     let mut running = FuturesUnordered::new();
-    let mut running_tasks = BTreeSet::new();
+    let mut running_tasks = BTreeMap::new();
     let mut positions = Positions::default();
     loop {
         let mut wait = IDLE_INTERVAL;
@@ -165,8 +166,8 @@ async fn run_due(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
                 Ok(progress) => wait = positions.wait(progress),
                 Err(error) => tracing::warn!(%error, "background work failed, will retry"),
             }
-            for task in tasks {
-                running_tasks.insert(task.clone());
+            for (task, tenant) in tasks {
+                running_tasks.insert(task.clone(), tenant);
                 running.push(async move {
                     run_task(base, &task).await;
                     task
@@ -174,7 +175,9 @@ async fn run_due(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
             }
         }
         tokio::select! {
-            Some(done) = running.next() => drop(running_tasks.remove(&done)),
+            Some(done) = running.next() => {
+                running_tasks.remove(&done);
+            }
             () = sleep(wait) => {}
         }
     }
@@ -186,8 +189,8 @@ async fn run_due(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
 pub(crate) async fn leader_round(base: &Base) -> Result<bool, Refusal> {
     let mut positions = Positions::default();
     let mut tasks = Vec::new();
-    let progress = collect_due(base, &BTreeSet::new(), &mut positions, &mut tasks).await?;
-    for task in &tasks {
+    let progress = collect_due(base, &BTreeMap::new(), &mut positions, &mut tasks).await?;
+    for (task, _) in &tasks {
         run_task(base, task).await;
     }
     let copied = sync::sync_round(base).await?;
@@ -198,9 +201,9 @@ pub(crate) async fn leader_round(base: &Base) -> Result<bool, Refusal> {
 /// something was done, so that more work may be due.
 async fn collect_due(
     base: &Base,
-    running_tasks: &BTreeSet<Task>,
+    running_tasks: &BTreeMap<Task, Tenant>,
     positions: &mut Positions,
-    tasks: &mut Vec<Task>,
+    tasks: &mut Vec<(Task, Tenant)>,
 ) -> Result<bool, Refusal> {
     let mut round = (std::mem::take(&mut positions.due), Vec::new());
     let expired = base
@@ -243,8 +246,8 @@ async fn run_task(base: &Base, task: &Task) {
 fn handle_due_entries(
     txn: &mut Txn,
     kinds: &Kinds,
-    running_tasks: &BTreeSet<Task>,
-    tasks: &mut Vec<Task>,
+    running_tasks: &BTreeMap<Task, Tenant>,
+    tasks: &mut Vec<(Task, Tenant)>,
     last: &mut Vec<u8>,
 ) -> Result<bool, Refusal> {
     let now_ms = txn.now_ms();
@@ -296,7 +299,7 @@ fn handle_due_entries(
             Expiring::Job { .. } if outbound::is_held(txn, namespace, Purpose::Other)? => {}
             Expiring::Lease { .. } | Expiring::Job { .. } => match due_task(txn, &item)? {
                 Some(task) if task.must_wait(txn, kinds)? => {}
-                Some(task) => add_task(task, running_tasks, tasks),
+                Some(task) => add_task(task, Tenant::of(txn, namespace)?, running_tasks, tasks),
                 None => unschedule(txn, namespace, *at_ms, what)?,
             },
             Expiring::Other { .. } => {
@@ -326,18 +329,37 @@ fn due_task(txn: &mut Txn, item: &DueItem) -> Result<Option<Task>, Refusal> {
     })
 }
 
-/// Adds a task, unless it is already running or its mount or role has no free place. The task then remains due.
-fn add_task(task: Task, running_tasks: &BTreeSet<Task>, tasks: &mut Vec<Task>) {
+/// Adds a task, unless it is already running or its tenant, mount or role has no free place. The task then remains due.
+fn add_task(
+    task: Task,
+    tenant: Tenant,
+    running_tasks: &BTreeMap<Task, Tenant>,
+    tasks: &mut Vec<(Task, Tenant)>,
+) {
     let same_role = |other: &&Task| other.role() == task.role();
-    let all = || running_tasks.iter().chain(tasks.iter());
+    let all = || {
+        let started = running_tasks
+            .iter()
+            .chain(tasks.iter().map(|(task, tenant)| (task, tenant)));
+        started
+            .filter(|(_, other)| **other == tenant)
+            .map(|(task, _)| task)
+    };
+    let is_preferred = tenant == Tenant::ROOT || matches!(task, Task::Lease(..));
+    let has_place = fits(
+        RUNNING_MAX,
+        running_tasks.len() + tasks.len() + 1,
+        all().count() + 1,
+        is_preferred,
+    );
     let free = RUNNING_MAX.saturating_sub(all().count());
     let same_mount = |other: &&Task| other.mount() == task.mount();
     let of_role = all().filter(same_role).count() * FREE_PER_ROLE;
     let needed = of_role.max(all().filter(same_mount).count() * FREE_PER_RUNNING);
-    if running_tasks.contains(&task) || needed >= free {
+    if running_tasks.contains_key(&task) || !has_place || needed >= free {
         return;
     }
-    tasks.push(task);
+    tasks.push((task, tenant));
 }
 
 #[cfg(test)]
@@ -346,14 +368,19 @@ mod tests {
 
     #[test]
     fn hanging_leases_leave_places_for_others() {
-        let mut hanging = BTreeSet::new();
+        let mut hanging = BTreeMap::new();
         let mut hang = |mount: u8, role: u32| {
             let mut tasks = Vec::new();
             for number in 0..100 {
                 let mount = MountId([mount; 16]);
                 let path = format!("creds/{role}/{number}");
                 let lease = Task::Lease(NamespaceId::ROOT, LeaseId { mount, path });
-                add_task(lease, &hanging, &mut tasks);
+                add_task(
+                    lease,
+                    Tenant::at(if mount.0[0] < 200 { "a" } else { "b" }),
+                    &hanging,
+                    &mut tasks,
+                );
             }
             let started = tasks.len();
             hanging.extend(tasks);
@@ -364,5 +391,9 @@ mod tests {
             hang(1, role);
         }
         assert!(hang(2, 0) > 0, "a mount cannot take all places");
+        for mount in 3..200 {
+            hang(mount, 0);
+        }
+        assert_eq!((hang(199, 1), hang(200, 0)), (0, 8), "nor can a tenant");
     }
 }

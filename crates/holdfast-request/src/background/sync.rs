@@ -7,6 +7,7 @@
 use super::failures;
 use crate::base::Base;
 use crate::base::outbound;
+use crate::base::tenants::{Tenant, fits};
 use futures::stream::{FuturesUnordered, StreamExt};
 use holdfast_barrier::Barrier;
 use holdfast_contract::{Purpose, Refusal, mounts};
@@ -32,14 +33,19 @@ const SECRETS_AT_ONCE: usize = 10;
 /// secret changes meanwhile.
 const STEPS_MAX: usize = 8;
 
-/// A destination with its namespace.
-type Destination = (NamespaceId, (String, String));
+/// A destination with its tenant and namespace.
+type Destination = (Tenant, NamespaceId, (String, String));
 
 /// Whether the copies of a destination can be updated now.
 fn has_place(busy: &BTreeSet<Destination>, destination: &Destination) -> bool {
-    let of_namespace = busy.iter().filter(|(other, _)| *other == destination.0);
-    busy.len() < RUNNING_MAX
-        && of_namespace.count() < RUNNING_PER_NAMESPACE_MAX
+    let of_namespace = busy.iter().filter(|other| other.1 == destination.1);
+    let own = busy.iter().filter(|other| other.0 == destination.0).count();
+    fits(
+        RUNNING_MAX,
+        busy.len() + 1,
+        own + 1,
+        destination.0 == Tenant::ROOT,
+    ) && of_namespace.count() < RUNNING_PER_NAMESPACE_MAX
         && !busy.contains(destination)
 }
 
@@ -50,7 +56,7 @@ pub(crate) async fn run_sync(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
     let mut last: Option<Destination> = None;
     loop {
         let mut wait = INTERVAL;
-        if leads() && busy.len() < RUNNING_MAX {
+        if leads() {
             let started = Instant::now();
             match due_copies(&base.barrier).await {
                 Ok(due) => {
@@ -103,8 +109,9 @@ async fn due_copies(barrier: &Barrier) -> Result<BTreeMap<Destination, Vec<Due>>
             tracing::warn!(%error, "cannot scan a namespace for secrets to sync, will retry");
             Vec::new()
         });
+        let tenant = Tenant::of(&mut begin()?, namespace)?;
         for due in due {
-            let destination = (due.namespace, due.destination.clone());
+            let destination = (tenant, due.namespace, due.destination.clone());
             found.entry(destination).or_default().push(due);
         }
         // Other work of this thread must not wait for all namespaces.

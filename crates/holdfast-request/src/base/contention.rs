@@ -145,8 +145,10 @@ impl Base {
         client: &Client,
     ) -> Result<(), GaveUp> {
         let (priority, until) = (attempts.priority, self.wait_until(attempts));
+        let share = WaitLane::Key.share(attempts);
         // A revocation is next anyway, and must not be displaced. It keeps its slot.
-        let place = (priority == Priority::Normal).then(|| self.join_lane(WaitLane::Key, client));
+        let place =
+            (priority == Priority::Normal).then(|| self.join_lane(WaitLane::Key, share, client));
         let turn = async {
             if let Some(mut place) = place {
                 tokio::select! {
@@ -154,7 +156,7 @@ impl Base {
                     () = own.ticket.turn() => drop(place),
                     _ = place.is_granted() => return Err(self.queue_full()),
                 }
-                self.take_seat(client)?;
+                self.take_seat(share, client)?;
             }
             own.ticket.turn().await;
             if needs_reservation && !own.keys.is_empty() && !own.ticket.has_reservation() {

@@ -1,9 +1,10 @@
-//! A bounded queue for permits that is fair between sources.
+//! A bounded queue for permits that is fair between tenants, and between the addresses of each.
 //!
-//! Each lane has its own permits, and serves its sources in rounds: one request of each per round. All lanes share one
-//! capacity. When it is exceeded, the last request of the longest lane is refused, which is the newest one of the source
-//! that has queued most. So a flood displaces only itself.
+//! Each lane has its own permits. The next one goes to the [`QueueShare`] that holds the fewest, which serves its sources
+//! in rounds: one request of each per round. All lanes share one capacity, with the reserve of [`fits`]. When it is
+//! exceeded, the share that uses most loses the newest request of its busiest source. So a flood displaces only itself.
 
+use super::tenants::{Tenant, fits};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -15,6 +16,28 @@ type Source = Option<IpAddr>;
 /// A place in a lane: the round, and the number of the arrival.
 type LanePosition = (u64, u64);
 
+/// Whose turn a request takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum QueueShare {
+    /// Any other request of a tenant.
+    General(Tenant),
+    /// Its computations, which must not wait for its systems that hang.
+    Computation(Tenant),
+    /// The revocations of its leases.
+    Revocation(Tenant),
+}
+
+impl QueueShare {
+    fn is_preferred(self) -> bool {
+        !matches!(self, Self::General(tenant) if tenant != Tenant::ROOT)
+    }
+
+    fn is_root(self) -> bool {
+        let (Self::General(tenant) | Self::Computation(tenant) | Self::Revocation(tenant)) = self;
+        tenant == Tenant::ROOT
+    }
+}
+
 /// The permits of a lane.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LanePermits {
@@ -22,6 +45,8 @@ pub struct LanePermits {
     pub total: usize,
     /// How many of them can be from one source.
     pub per_source: usize,
+    /// Whether more can run while other tenants hold the permits.
+    pub has_reserve: bool,
 }
 
 impl LanePermits {
@@ -31,6 +56,7 @@ impl LanePermits {
         Self {
             total,
             per_source: total,
+            has_reserve: true,
         }
     }
 }
@@ -40,16 +66,51 @@ pub struct FairQueue<L>(Arc<Mutex<LaneTable<L>>>);
 
 struct LaneTable<L> {
     capacity: usize,
-    /// The weight of waiting requests and of seats.
-    used: usize,
+    used: UsedWeight,
     arrivals: u64,
     lanes: BTreeMap<L, LaneState>,
+}
+
+/// The weight of waiting requests and of seats.
+#[derive(Default)]
+struct UsedWeight {
+    total: usize,
+    by_share: BTreeMap<QueueShare, usize>,
+}
+
+impl UsedWeight {
+    fn of(&self, share: QueueShare) -> usize {
+        self.by_share.get(&share).copied().unwrap_or(0)
+    }
+
+    fn add(&mut self, share: QueueShare, weight: usize) {
+        self.total += weight;
+        *self.by_share.entry(share).or_default() += weight;
+    }
+
+    fn subtract(&mut self, share: QueueShare, weight: usize) {
+        self.total -= weight;
+        match self.of(share) - weight {
+            0 => self.by_share.remove(&share),
+            left => self.by_share.insert(share, left),
+        };
+    }
 }
 
 #[derive(Default)]
 struct LaneState {
     permits: LanePermits,
     running: usize,
+    grants: u64,
+    shares: BTreeMap<QueueShare, ShareLane>,
+}
+
+/// The requests of one share in a lane.
+#[derive(Default)]
+struct ShareLane {
+    running: usize,
+    /// The lane's number of grants when it arrived or was last served.
+    turn: u64,
     /// Only in lanes with a limit per source.
     running_by_source: BTreeMap<Source, usize>,
     round: u64,
@@ -66,45 +127,82 @@ struct LaneWaiter {
 }
 
 impl LaneState {
-    fn may_run(&self, source: Source) -> bool {
-        let own = self.running_by_source.get(&source);
-        self.running < self.permits.total && own.is_none_or(|own| *own < self.permits.per_source)
+    fn share(&mut self, share: QueueShare) -> &mut ShareLane {
+        self.shares.entry(share).or_insert_with(|| ShareLane {
+            turn: self.grants,
+            ..ShareLane::default()
+        })
     }
 
-    fn start(&mut self, source: Source) {
+    fn has_permit(&self, share: QueueShare, own: &ShareLane) -> bool {
+        self.running < self.permits.total
+            || (self.permits.has_reserve
+                && fits(
+                    self.permits.total,
+                    self.running + 1,
+                    own.running + 1,
+                    share.is_root(),
+                ))
+    }
+
+    fn start(&mut self, share: QueueShare, source: Source) {
         self.running += 1;
-        if self.permits.per_source < self.permits.total {
-            *self.running_by_source.entry(source).or_default() += 1;
+        self.grants += 1;
+        let (turn, permits) = (self.grants, self.permits);
+        let own = self.share(share);
+        (own.running, own.turn) = (own.running + 1, turn);
+        if permits.per_source < permits.total {
+            *own.running_by_source.entry(source).or_default() += 1;
         }
     }
 
-    /// Passes a permit on; see [`Self::serve`].
-    fn finish(&mut self, source: Source) -> usize {
+    /// Passes a permit on.
+    fn finish(&mut self, share: QueueShare, source: Source, used: &mut UsedWeight) {
         self.running -= 1;
-        if let Some(own @ 2..) = self.running_by_source.remove(&source) {
-            self.running_by_source.insert(source, own - 1);
+        let own = self.share(share);
+        own.running -= 1;
+        if let Some(count @ 2..) = own.running_by_source.remove(&source) {
+            own.running_by_source.insert(source, count - 1);
         }
-        self.serve()
+        self.serve(used);
     }
 
-    /// Grants the free permits. Returns the weight of the requests that get them.
-    fn serve(&mut self) -> usize {
-        let mut weight = 0;
-        while self.running < self.permits.total
-            && let Some((&position, _)) = self
+    fn next(&self) -> Option<(QueueShare, LanePosition)> {
+        let able = self
+            .shares
+            .iter()
+            .filter(|(share, own)| self.has_permit(**share, own));
+        let firsts = able.filter_map(|(share, own)| {
+            let (position, _) = own
                 .waiting
                 .iter()
-                .find(|(_, next)| self.may_run(next.source))
-            && let Some(next) = self.remove(position)
-        {
-            self.round = self.round.max(position.0);
-            self.start(next.source);
+                .find(|(_, next)| own.may_run(next.source, self.permits))?;
+            // Of two with one turn, the one that got it by being served has waited less.
+            Some(((own.running, own.turn, own.round), *share, *position))
+        });
+        firsts.min().map(|(_, share, position)| (share, position))
+    }
+
+    /// Grants the free permits.
+    fn serve(&mut self, used: &mut UsedWeight) {
+        while let Some((share, position)) = self.next() {
+            let own = self.share(share);
+            let next = own.remove(position).expect("it was just found");
+            own.round = own.round.max(position.0);
+            self.start(share, next.source);
             next.granted
                 .send(())
                 .expect("a ticket leaves its lane before it is dropped");
-            weight += next.weight;
+            used.subtract(share, next.weight);
         }
-        weight
+    }
+}
+
+impl ShareLane {
+    fn may_run(&self, source: Source, permits: LanePermits) -> bool {
+        self.running_by_source
+            .get(&source)
+            .is_none_or(|own| *own < permits.per_source)
     }
 
     fn add(&mut self, waiter: LaneWaiter, arrival: u64) -> LanePosition {
@@ -125,23 +223,41 @@ impl LaneState {
         Some(waiter)
     }
 
-    fn remove_last(&mut self) -> Option<LaneWaiter> {
-        self.remove(*self.waiting.last_key_value()?.0)
+    /// Refuses the last request, and returns its weight.
+    fn remove_last(&mut self) -> usize {
+        let last = self.waiting.last_key_value().map(|(position, _)| *position);
+        last.and_then(|last| self.remove(last))
+            .map_or(0, |last| last.weight)
     }
 }
 
 impl<L> LaneTable<L> {
-    /// Refuses waiting requests until there is room for this weight. False if seats leave none.
-    fn make_room(&mut self, weight: usize) -> bool {
-        while self.used + weight > self.capacity {
-            let longest = self
+    /// After a share has grown, refuses waiting requests of it or of larger ones. False if its seats alone are too many.
+    fn make_room(&mut self, grown: QueueShare) -> bool {
+        while self.used.total > self.capacity {
+            let used = &self.used;
+            let is_within = |share: QueueShare| {
+                fits(
+                    self.capacity,
+                    used.total,
+                    used.of(share),
+                    share.is_preferred(),
+                )
+            };
+            let largest = self
                 .lanes
                 .values_mut()
-                .max_by_key(|lane| lane.waiting.len());
-            let Some(last) = longest.and_then(LaneState::remove_last) else {
-                return false;
+                .flat_map(|lane| &mut lane.shares)
+                .filter(|(share, own)| {
+                    !own.waiting.is_empty()
+                        && used.of(**share) >= used.of(grown)
+                        && !is_within(**share)
+                })
+                .max_by_key(|(share, own)| (used.of(**share), own.waiting.len()));
+            let Some((share, own)) = largest else {
+                return is_within(grown);
             };
-            self.used -= last.weight;
+            self.used.subtract(*share, own.remove_last());
         }
         true
     }
@@ -153,7 +269,7 @@ impl<L: Ord + Copy> FairQueue<L> {
     pub fn new(capacity: usize) -> Self {
         Self(Arc::new(Mutex::new(LaneTable {
             capacity,
-            used: 0,
+            used: UsedWeight::default(),
             arrivals: 0,
             lanes: BTreeMap::new(),
         })))
@@ -169,21 +285,24 @@ impl<L: Ord + Copy> FairQueue<L> {
         &self,
         name: L,
         permits: LanePermits,
+        share: QueueShare,
         source: Source,
         weight: usize,
     ) -> LaneTicket<L> {
         let table = &mut *self.0.lock();
         let lane = table.lanes.entry(name).or_default();
         if std::mem::replace(&mut lane.permits, permits) != permits {
-            table.used -= lane.serve();
+            lane.serve(&mut table.used);
         }
-        let state = if lane.may_run(source) {
-            lane.start(source);
+        let state = if lane.share(share).may_run(source, permits)
+            && lane.has_permit(share, &lane.shares[&share])
+        {
+            lane.start(share, source);
             LaneTicketState::Running
         } else {
-            let (granted, grant) = oneshot::channel();
+            let ((granted, grant), own) = (oneshot::channel(), lane.share(share));
             table.arrivals += 1;
-            let position = lane.add(
+            let position = own.add(
                 LaneWaiter {
                     source,
                     weight,
@@ -191,37 +310,40 @@ impl<L: Ord + Copy> FairQueue<L> {
                 },
                 table.arrivals,
             );
-            table.used += weight;
-            if lane.length_max.is_some_and(|max| lane.waiting.len() > max) {
-                table.used -= lane.remove_last().map_or(0, |last| last.weight);
+            table.used.add(share, weight);
+            if own.length_max.is_some_and(|max| own.waiting.len() > max) {
+                table.used.subtract(share, own.remove_last());
             }
-            table.make_room(0);
+            table.make_room(share);
             LaneTicketState::Waiting(position, grant)
         };
         LaneTicket {
             table: Arc::clone(&self.0),
             name,
+            share,
             source,
             state,
         }
     }
 
-    /// Takes capacity for a request that can no longer be displaced. `None` if such requests have all of it.
-    pub(crate) fn seat(&self, weight: usize) -> Option<QueueSeat<L>> {
+    /// Takes capacity for a request that can no longer be displaced. `None` if such requests have all that it could get.
+    pub(crate) fn seat(&self, share: QueueShare, weight: usize) -> Option<QueueSeat<L>> {
         let mut table = self.0.lock();
-        table.make_room(weight).then(|| {
-            table.used += weight;
-            QueueSeat(Arc::clone(&self.0), weight)
-        })
+        table.used.add(share, weight);
+        if !table.make_room(share) {
+            table.used.subtract(share, weight);
+            return None;
+        }
+        Some(QueueSeat(Arc::clone(&self.0), share, weight))
     }
 }
 
 /// Capacity that is given back when this is dropped.
-pub(crate) struct QueueSeat<L>(Arc<Mutex<LaneTable<L>>>, usize);
+pub(crate) struct QueueSeat<L>(Arc<Mutex<LaneTable<L>>>, QueueShare, usize);
 
 impl<L> Drop for QueueSeat<L> {
     fn drop(&mut self) {
-        self.0.lock().used -= self.1;
+        self.0.lock().used.subtract(self.1, self.2);
     }
 }
 
@@ -230,6 +352,7 @@ impl<L> Drop for QueueSeat<L> {
 pub struct LaneTicket<L: Ord> {
     table: Arc<Mutex<LaneTable<L>>>,
     name: L,
+    share: QueueShare,
     source: Source,
     state: LaneTicketState,
 }
@@ -241,6 +364,10 @@ enum LaneTicketState {
 }
 
 impl<L: Ord> LaneTicket<L> {
+    pub(crate) fn holds(&self, lane: &L) -> bool {
+        self.name == *lane && matches!(self.state, LaneTicketState::Running)
+    }
+
     /// Waits for the permit. False if the queue is full.
     pub async fn is_granted(&mut self) -> bool {
         if let LaneTicketState::Waiting(_, grant) = &mut self.state {
@@ -252,14 +379,15 @@ impl<L: Ord> LaneTicket<L> {
         matches!(self.state, LaneTicketState::Running)
     }
 
-    /// Gives up after waiting too long. The lane is thus longer than it can serve in time. Until it is empty, it holds a
+    /// Gives up after waiting too long. Its share thus queues more than can be served in time. Until none waits, it holds a
     /// quarter as many requests, so that the others are refused at once instead of after the same wait.
     pub fn time_out(self) {
         if let Some(lane) = self.table.lock().lanes.get_mut(&self.name)
-            && !lane.waiting.is_empty()
+            && let Some(own) = lane.shares.get_mut(&self.share)
+            && !own.waiting.is_empty()
         {
-            lane.length_max
-                .get_or_insert((lane.waiting.len() / 4).max(lane.permits.total));
+            own.length_max
+                .get_or_insert((own.waiting.len() / 4).max(lane.permits.total));
         }
     }
 }
@@ -270,16 +398,26 @@ impl<L: Ord> Drop for LaneTicket<L> {
         let Some(lane) = table.lanes.get_mut(&self.name) else {
             return;
         };
-        let freed = match &mut self.state {
-            LaneTicketState::Running => lane.finish(self.source),
-            LaneTicketState::Waiting(position, grant) => match grant.try_recv() {
-                Ok(()) => lane.finish(self.source),
-                Err(_) => lane.remove(*position).map_or(0, |waiter| waiter.weight),
-            },
-            LaneTicketState::Refused => 0,
-        };
-        table.used -= freed;
-        if lane.running == 0 && lane.waiting.is_empty() {
+        let (share, used) = (self.share, &mut table.used);
+        match &mut self.state {
+            LaneTicketState::Running => lane.finish(share, self.source, used),
+            LaneTicketState::Waiting(position, grant) => {
+                if grant.try_recv().is_ok() {
+                    lane.finish(share, self.source, used);
+                } else if let Some(waiter) = lane.share(share).remove(*position) {
+                    used.subtract(share, waiter.weight);
+                }
+            }
+            LaneTicketState::Refused => {}
+        }
+        if lane
+            .shares
+            .get(&share)
+            .is_some_and(|own| own.running == 0 && own.waiting.is_empty())
+        {
+            lane.shares.remove(&share);
+        }
+        if lane.shares.is_empty() {
             table.lanes.remove(&self.name);
         }
     }
@@ -291,6 +429,7 @@ mod tests {
     use futures::FutureExt as _;
 
     const ONE: LanePermits = LanePermits::shared(1);
+    const ROOT: QueueShare = QueueShare::General(Tenant::ROOT);
 
     fn join(
         queue: &FairQueue<char>,
@@ -298,7 +437,7 @@ mod tests {
         permits: LanePermits,
         source: u8,
     ) -> LaneTicket<char> {
-        queue.join(lane, permits, Some([10, 0, 0, source].into()), 1)
+        queue.join(lane, permits, ROOT, Some([10, 0, 0, source].into()), 1)
     }
 
     /// A letter for each: granted, waiting or refused.
@@ -333,7 +472,7 @@ mod tests {
         // Some are dropped before they notice their permits.
         drop((flood, others));
         let table = queue.0.lock();
-        assert!(table.used == 0 && table.lanes.is_empty());
+        assert!(table.used.by_share.is_empty() && table.lanes.is_empty());
     }
 
     #[test]
@@ -350,7 +489,7 @@ mod tests {
         tickets.truncate(1);
         tickets.extend([1; 4].map(arrive));
         assert_eq!(states(&mut tickets), "gwwww");
-        assert_eq!(queue.0.lock().used, 4);
+        assert_eq!(queue.0.lock().used.total, 4);
     }
 
     #[test]
@@ -359,6 +498,7 @@ mod tests {
         let permits = LanePermits {
             total: 2,
             per_source: 1,
+            has_reserve: false,
         };
         let mut tickets = Vec::from([1, 1, 2, 3].map(|from| join(&queue, 'a', permits, from)));
         assert_eq!(states(&mut tickets), "gwgw");
@@ -375,11 +515,46 @@ mod tests {
     }
 
     #[test]
+    fn tenants_behind_one_address_take_turns_and_share_a_reserve() {
+        let queue = FairQueue::new(4);
+        let arrive = |path| queue.join('a', ONE, QueueShare::General(Tenant::at(path)), None, 1);
+        let mut tickets = Vec::from(["a", "a/1", "a/2", "a/3", "a/4", "b", "c", ""].map(arrive));
+        assert_eq!(states(&mut tickets), "gwwwrgwg");
+        tickets.pop();
+        drop(tickets.remove(5));
+        assert_eq!(states(&mut tickets), "gwwwrg");
+    }
+
+    #[test]
+    fn hung_tenants_leave_seats_to_others() {
+        let (queue, mut seats) = (FairQueue::<char>::new(256), Vec::new());
+        let mut hang = |share| {
+            let before = seats.len();
+            seats.extend(std::iter::from_fn(|| queue.seat(share, 1)));
+            seats.len() - before
+        };
+        let taken: Vec<_> = (0..100)
+            .map(|name| hang(QueueShare::General(Tenant::at(&name.to_string()))))
+            .collect();
+        assert_eq!(taken[..3], [256, 32, 16]);
+        let first = Tenant::at("0");
+        assert_eq!(
+            [
+                ROOT,
+                QueueShare::Computation(first),
+                QueueShare::Revocation(first)
+            ]
+            .map(hang),
+            [32, 16, 8]
+        );
+    }
+
+    #[test]
     fn seats_count_toward_the_capacity() {
         let queue = FairQueue::<char>::new(4);
-        let seat = queue.seat(4).unwrap();
-        assert!(queue.seat(1).is_none());
+        let seat = queue.seat(ROOT, 4).unwrap();
+        assert!(queue.seat(ROOT, 1).is_none());
         drop(seat);
-        assert!(queue.seat(1).is_some());
+        assert!(queue.seat(ROOT, 1).is_some());
     }
 }

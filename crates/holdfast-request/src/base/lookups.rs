@@ -1,8 +1,9 @@
 //! Runs lookups when it is their turn.
 
 use super::Base;
+use super::fair_queue::LaneTicket;
 use super::transactions::{Attempts, DEADLINE};
-use super::waiting::WaitLane;
+use super::waiting::{GaveUp, WaitLane};
 use futures::executor::block_on;
 use holdfast_barrier::Freshness;
 use holdfast_connectors::gate;
@@ -43,6 +44,15 @@ impl Base {
         }
         if waiting.begun.is_some() {
             run(waiting, attempts, true).await;
+        } else if let Some(lane) = waiting
+            .sole_use
+            .map(|id| WaitLane::Sole(namespace, mount.id, id))
+            && !attempts
+                .sole
+                .as_ref()
+                .is_some_and(|ticket| ticket.holds(&lane))
+        {
+            self.become_sole(lane, attempts, client).await?;
         } else {
             if waiting.work != Work::Cpu {
                 let asker = attempts.lookups.asker.unwrap_or(namespace);
@@ -62,6 +72,40 @@ impl Base {
         Ok(())
     }
 
+    /// Waits for the request that does the same work. The next evaluation shows whether it is still needed.
+    async fn become_sole(
+        &self,
+        lane: WaitLane,
+        attempts: &mut Attempts,
+        client: &Client,
+    ) -> Result<(), GaveUp> {
+        attempts.sole = None;
+        let ticket = self.join_lane(lane, lane.share(attempts), client);
+        // Those who have waited once probably have nothing left to do, and must not hold up each other.
+        let keeps = ticket.holds(&lane) || std::mem::replace(&mut attempts.has_awaited_sole, true);
+        let ticket = self.wait_in_lane(lane, ticket, attempts, client).await?;
+        attempts.sole = keeps.then(|| Box::new(ticket));
+        attempts.has_read_index = true;
+        Ok(())
+    }
+
+    async fn wait_in_lane(
+        &self,
+        lane: WaitLane,
+        mut ticket: LaneTicket<WaitLane>,
+        attempts: &mut Attempts,
+        client: &Client,
+    ) -> Result<LaneTicket<WaitLane>, GaveUp> {
+        let share = lane.share(attempts);
+        let turn = async {
+            if !ticket.is_granted().await {
+                return Err(self.queue_full());
+            }
+            self.take_seat(share, client).map(|()| ticket)
+        };
+        self.wait(attempts, client, turn, |_| Ok(())).await
+    }
+
     async fn run_in_lane(
         &self,
         lane: WaitLane,
@@ -70,23 +114,16 @@ impl Base {
         client: &Client,
     ) {
         let joined = Instant::now();
-        let mut ticket = self.join_lane(lane, client);
-        let turn = async {
-            if ticket.is_granted().await {
-                self.take_seat(client)
-            } else {
-                Err(self.queue_full())
-            }
-        };
-        if let Err(why) = self.wait(attempts, client, turn, |_| Ok(())).await {
-            tracing::debug!(?why, "lookup refused");
+        let ticket = self.join_lane(lane, lane.share(attempts), client);
+        let granted = self.wait_in_lane(lane, ticket, attempts, client).await;
+        let Ok(ticket) = granted.inspect_err(|why| tracing::debug!(?why, "lookup refused")) else {
             // The handler sees the error, because it may have to record or undo something.
             attempts
                 .lookups
                 .answer(Answered::failed(waiting.question, LookupError::Busy));
             attempts.has_read_index = true;
             return;
-        }
+        };
         waiting.begun = Some((Box::new(ticket), Instant::now() + NETWORK_TIME));
         if waiting.work == Work::Network && joined.elapsed() > RECHECK_AFTER {
             attempts.lookups.pause(waiting);

@@ -13,6 +13,7 @@ pub(crate) mod outbound;
 pub(crate) mod request;
 mod shared_step;
 pub(crate) mod suspension;
+pub(crate) mod tenants;
 pub(crate) mod transactions;
 pub(crate) mod vault_metrics;
 pub(crate) mod waiting;
@@ -53,6 +54,7 @@ pub(crate) struct Base {
     pub(crate) plugins: Arc<Plugins>,
     pub(crate) wait_limits: WaitLimits,
     pub(crate) waiting: FairQueue<WaitLane>,
+    pub(crate) tenants: tenants::KnownTenants,
     key_queues: KeyQueues,
     /// The client of background work.
     pub(crate) own_client: Client,
@@ -74,6 +76,7 @@ impl Base {
             wait_limits,
             waiting: FairQueue::new(wait_limits.requests),
             key_queues: KeyQueues::default(),
+            tenants: tenants::KnownTenants::default(),
             own_client: Client::default(),
             step_locks: shared_step::StepLocks::default(),
         }

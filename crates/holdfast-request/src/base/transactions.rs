@@ -1,6 +1,9 @@
 //! Begins transactions, and repeats them until they are committed.
 
 use super::contention::Contention;
+use super::fair_queue::LaneTicket;
+use super::tenants::Tenant;
+use super::waiting::WaitLane;
 use super::{Base, migration, outbound};
 use futures::TryFutureExt as _;
 use holdfast_barrier::{
@@ -46,6 +49,10 @@ pub(crate) struct Attempts {
     /// Whether it has done or learned something that must be recorded even if its client leaves.
     pub(crate) has_effect: bool,
     pub(super) contention: Option<Box<Contention>>,
+    pub(crate) tenant: Tenant,
+    /// Keeps other requests from repeating its computation before it has committed.
+    pub(super) sole: Option<Box<LaneTicket<WaitLane>>>,
+    pub(super) has_awaited_sole: bool,
 }
 
 impl Attempts {
@@ -60,6 +67,9 @@ impl Attempts {
             priority,
             has_effect: false,
             contention: None,
+            tenant: Tenant::ROOT,
+            sole: None,
+            has_awaited_sole: false,
         }
     }
 
@@ -79,7 +89,7 @@ impl Attempts {
 
     /// Frees the keys of a transaction that has ended.
     pub(crate) fn end(&mut self) {
-        self.contention = None;
+        (self.contention, self.sole) = (None, None);
     }
 }
 
@@ -229,6 +239,7 @@ impl Base {
         let mut attempts = Attempts::new(Freshness::Linearizable, priority);
         loop {
             let mut txn = self.begin_attempt(&mut attempts).await?;
+            attempts.tenant = Tenant::of(&mut txn, namespace)?;
             let done = work(&mut txn, &mut attempts.lookups);
             if attempts.lookups.is_waiting() {
                 outbound::check(&mut txn, &attempts.lookups)?;

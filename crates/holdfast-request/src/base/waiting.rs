@@ -4,9 +4,9 @@
 //! [`WaitLimits::requests`] instead, until it is answered.
 
 use super::Base;
-use super::fair_queue::{LanePermits, LaneTicket};
+use super::fair_queue::{LanePermits, LaneTicket, QueueShare};
 use super::transactions::Attempts;
-use holdfast_contract::{Client, Refusal, network};
+use holdfast_contract::{Client, Purpose, Refusal, network};
 use holdfast_machine::Priority;
 use holdfast_types::{MountId, NamespaceId};
 use std::num::NonZero;
@@ -53,11 +53,23 @@ pub(crate) enum WaitLane {
     Computation,
     ExternalCall(NamespaceId, MountId, u64),
     ExternalChange(NamespaceId, MountId, u64),
+    /// See [`holdfast_contract::Lookup::sole_use`].
+    Sole(NamespaceId, MountId, u64),
     /// It has no permits, and only bounds the requests in the queues of keys.
     Key,
 }
 
 impl WaitLane {
+    pub(super) fn share(self, attempts: &Attempts) -> QueueShare {
+        match self {
+            Self::Computation | Self::Sole(..) => QueueShare::Computation(attempts.tenant),
+            _ if attempts.lookups.purpose != Purpose::Other => {
+                QueueShare::Revocation(attempts.tenant)
+            }
+            _ => QueueShare::General(attempts.tenant),
+        }
+    }
+
     const fn permits(self, limits: &WaitLimits) -> LanePermits {
         match self {
             Self::Computation => LanePermits::shared(limits.computations),
@@ -65,8 +77,16 @@ impl WaitLane {
             Self::ExternalCall(..) => LanePermits {
                 total: limits.external_calls,
                 per_source: limits.external_calls.div_ceil(2),
+                has_reserve: false,
             },
-            Self::ExternalChange(..) => LanePermits::shared(limits.external_changes),
+            Self::ExternalChange(..) => LanePermits {
+                has_reserve: false,
+                ..LanePermits::shared(limits.external_changes)
+            },
+            Self::Sole(..) => LanePermits {
+                has_reserve: false,
+                ..LanePermits::shared(1)
+            },
             Self::Key => LanePermits::shared(0),
         }
     }
@@ -95,17 +115,22 @@ impl From<GaveUp> for Refusal {
 
 impl Base {
     /// Takes a place in a lane, in exchange for the client's slot.
-    pub(super) fn join_lane(&self, lane: WaitLane, client: &Client) -> LaneTicket<WaitLane> {
+    pub(super) fn join_lane(
+        &self,
+        lane: WaitLane,
+        share: QueueShare,
+        client: &Client,
+    ) -> LaneTicket<WaitLane> {
         client.slot.release();
         let (permits, source) = (lane.permits(&self.wait_limits), client.ip().map(network));
         self.waiting
-            .join(lane, permits, source, client.slot.weight())
+            .join(lane, permits, share, source, client.slot.weight())
     }
 
     /// Lets a request whose turn has come count until it is answered. Otherwise stalled commits would collect requests
     /// without limit.
-    pub(super) fn take_seat(&self, client: &Client) -> Result<(), GaveUp> {
-        let seat = self.waiting.seat(client.slot.weight());
+    pub(super) fn take_seat(&self, share: QueueShare, client: &Client) -> Result<(), GaveUp> {
+        let seat = self.waiting.seat(share, client.slot.weight());
         client.slot.hold(seat.ok_or_else(|| self.queue_full())?);
         Ok(())
     }

@@ -293,6 +293,7 @@ impl Core {
             seen: &mut seen,
         };
         let evaluated = evaluation.run();
+        state.attempts.tenant = self.base.tenants.learn(&seen.namespace.path);
         (state.kind, state.is_login) = (seen.kind, seen.is_login);
         // A POST learns only from its route that it is a read.
         state.may_use_lease &= matches!(evaluated, Err(Stop::Freshness(_)));

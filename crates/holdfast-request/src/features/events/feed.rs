@@ -1,5 +1,6 @@
 //! The recent events of a node, derived from its log while anybody subscribes.
 
+use crate::base::tenants::Tenant;
 use crate::seal::keyring;
 use holdfast_access::tokens;
 use holdfast_barrier::{Barrier, ChangedRecord, HmacPurpose, Txn, TxnError};
@@ -61,6 +62,7 @@ struct State {
     subscribers: usize,
     /// Number of subscribers by the keyed hash of their token.
     by_token: HashMap<String, usize>,
+    by_tenant: HashMap<Tenant, usize>,
 }
 
 impl Feed {
@@ -76,18 +78,26 @@ impl Feed {
     }
 
     /// Takes a place for a subscriber, and starts the task if it is the first one.
-    pub(super) fn join(self: &Arc<Self>, token: &str) -> Result<Place, Refusal> {
+    pub(super) fn join(self: &Arc<Self>, token: &str, tenant: Tenant) -> Result<Place, Refusal> {
         let txn = self.barrier.begin_local().map_err(|_| Refusal::Sealed)?;
         let token = tokens::key(&txn, token);
         let applied = txn.index();
         drop(txn);
         let mut state = self.state.lock();
         let own = state.by_token.get(&token).copied().unwrap_or(0);
-        if state.subscribers >= SUBSCRIBERS_MAX || own >= SUBSCRIBERS_PER_TOKEN_MAX {
+        let of_tenant = state.by_tenant.get(&tenant).copied().unwrap_or(0);
+        // Connections limit them too, so the reserve is inside the maximum: a tenant leaves an eighth of what it finds.
+        let reserve = if tenant == Tenant::ROOT {
+            0
+        } else {
+            of_tenant / 7
+        };
+        if state.subscribers + reserve >= SUBSCRIBERS_MAX || own >= SUBSCRIBERS_PER_TOKEN_MAX {
             let text = "too many subscriptions on this node; end some, or use another node";
             return Err(Refusal::RateLimited(text.to_owned()));
         }
         state.subscribers += 1;
+        state.by_tenant.insert(tenant, of_tenant + 1);
         state.by_token.insert(token.clone(), own + 1);
         if !state.runs {
             state.runs = true;
@@ -99,6 +109,7 @@ impl Feed {
         Ok(Place {
             feed: Arc::clone(self),
             token,
+            tenant,
         })
     }
 
@@ -307,12 +318,16 @@ fn event_id(txn: &Txn, index: u64, number: usize) -> Result<String, TxnError> {
 pub(super) struct Place {
     pub(super) feed: Arc<Feed>,
     token: String,
+    tenant: Tenant,
 }
 
 impl Drop for Place {
     fn drop(&mut self) {
         let mut state = self.feed.state.lock();
         state.subscribers -= 1;
+        if let Some(count @ 2..) = state.by_tenant.remove(&self.tenant) {
+            state.by_tenant.insert(self.tenant, count - 1);
+        }
         if let Some(own) = state.by_token.get_mut(&self.token) {
             *own -= 1;
             if *own == 0 {

@@ -13,6 +13,7 @@ mod subscriber;
 pub(crate) use feed::Feed;
 
 use crate::base::request::Request;
+use crate::base::tenants::Tenant;
 use holdfast_contract::{Namespace, Notices, Refusal, Subscription};
 use std::sync::Arc;
 use subscriber::{Subscriber, Wanted};
@@ -25,7 +26,7 @@ pub(crate) fn subscribe(
     namespace: &Arc<Namespace>,
 ) -> Result<Box<dyn Notices>, Refusal> {
     let token = request.token.clone().ok_or(Refusal::Denied)?;
-    let place = feed.join(&token)?;
+    let place = feed.join(&token, Tenant::at(&namespace.path))?;
     let wanted = Wanted {
         subscription,
         namespace: Arc::clone(namespace),
