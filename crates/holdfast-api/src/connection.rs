@@ -102,6 +102,7 @@ impl Shared {
             let text = format!("the request has more than {} headers", self.limits.headers);
             return Err(Refusal::Invalid(text));
         }
+        origin.forwarded_for = crate::proxies::forwarded_for(request);
         if let Some(client) = self.proxies.forwarded_client(request, peer)? {
             origin.remote = client;
             // These are the proxy's. With them, each of its clients could log in as the proxy.
@@ -130,6 +131,8 @@ impl Client {
     fn origin(&self, certificates: Arc<[Vec<u8>]>, tls: bool) -> Origin {
         Origin {
             remote: self.peer.address,
+            peer: Arc::new(self.peer),
+            forwarded_for: Vec::new(),
             certificates,
             tls,
             connection: Arc::clone(&self.slot),

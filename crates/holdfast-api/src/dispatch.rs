@@ -4,6 +4,7 @@ use crate::body::BodyMemory;
 use crate::connection::Running;
 use crate::events::Afterwards;
 use crate::limits::Limits;
+use crate::proxies::{self, Peer};
 use crate::slots::{Slot, SlotPool, Source};
 use crate::throttle::SlotThrottle;
 use crate::to_its_end::ToItsEnd;
@@ -151,6 +152,9 @@ pub(crate) fn too_many() -> Refusal {
 pub(crate) struct Origin {
     /// The client's address. Behind a trusted proxy, it is the one that the proxy names.
     pub(crate) remote: SocketAddr,
+    /// This and the next are what `remote` was found from.
+    pub(crate) peer: Arc<Peer>,
+    pub(crate) forwarded_for: Vec<http::HeaderValue>,
     /// See [`holdfast_contract::Client::certificates`].
     pub(crate) certificates: Arc<[Vec<u8>]>,
     /// Whether the connection is encrypted.
@@ -268,6 +272,10 @@ impl Dispatch {
         if !matches!(lane, SlotLane::Init | SlotLane::Reserved) {
             tenant = self.pipeline.tenant_of(&incoming);
             self.wait_for_index(&mut incoming, origin).await?;
+        }
+        if incoming.path.as_str().starts_with("sys/cluster/settings") {
+            let trial = proxies::trial(*origin.peer, origin.forwarded_for.clone());
+            incoming.client.proxy_trial = Some(Arc::new(trial));
         }
         let busy = || {
             self.load.turn_away();

@@ -82,6 +82,7 @@ pub(crate) fn client(mut headers: HeaderMap, origin: &Origin) -> Client {
         headers.remove(name);
     }
     Client {
+        proxy_trial: None,
         address: Some(origin.remote),
         certificates: Arc::clone(&origin.certificates),
         headers,

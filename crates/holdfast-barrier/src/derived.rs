@@ -46,7 +46,9 @@ impl Txn {
         names: &[String],
         make: impl FnOnce(&mut Self) -> Result<(T, usize), TxnError>,
     ) -> Result<Arc<T>, TxnError> {
-        let Some(revision) = self.revision()? else {
+        // A kept value does not reflect the writes of this transaction.
+        let changes_any = self.writes.keys().any(|key| is_revised(key));
+        let Some(revision) = self.revision()?.filter(|_| !changes_any) else {
             return Ok(Arc::new(make(self)?.0));
         };
         // Not in `make`, which would not read them if this transaction has them already.

@@ -12,6 +12,7 @@ use holdfast_client::{CallError, Client, ClientBuilder, HttpProxy, Request, Resp
 use holdfast_kubernetes::Connection;
 use holdfast_types::parse_duration;
 use serde_json::{Map, Value as Json};
+use std::io::IsTerminal as _;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -24,6 +25,21 @@ pub(crate) struct Session {
     pub(crate) client: Client,
     pub(crate) out: Output,
     settings: Settings,
+}
+
+/// The server's warning, if it has refused a change that would lock its author out.
+pub(crate) fn lockout(result: &Result<Response, CallError>) -> Option<String> {
+    let Err(CallError::Refused(refusal)) = result else {
+        return None;
+    };
+    let text = refusal
+        .errors
+        .first()
+        .filter(|text| text.starts_with("this change would lock you out"))?;
+    Some(format!(
+        "warning: {}",
+        crate::output::one_line(text.split(". To change").next()?)
+    ))
 }
 
 /// Connection settings.
@@ -289,9 +305,36 @@ impl Session {
     /// was done yet.
     pub(crate) async fn call(&self, request: Request) -> Result<Response, Failure> {
         let path = request.path().to_owned();
-        match self.client.call(request).await {
-            Ok(response) => self.received(&path, response),
-            Err(error) => Err(explain::missing(self, self.failure(error), &path).await),
+        let can_ask = std::io::stdin().is_terminal() && !self.is_vault() && !self.prints_curl();
+        let mut result = self
+            .client
+            .call(if can_ask {
+                request.clone().refusing_lockout()
+            } else {
+                request.clone()
+            })
+            .await;
+        // Cluster settings are confirmed with a field.
+        if can_ask
+            && !path.contains("sys/cluster/settings")
+            && let Some(warning) = lockout(&result)
+        {
+            print_stderr(&warning);
+            input::confirm("Change it anyway?", false)?;
+            result = self.client.call(request).await;
+        }
+        self.answered(&path, result).await
+    }
+
+    /// What [`Self::call`] makes of the result of a request.
+    pub(crate) async fn answered(
+        &self,
+        path: &str,
+        result: Result<Response, CallError>,
+    ) -> Result<Response, Failure> {
+        match result {
+            Ok(response) => self.received(path, response),
+            Err(error) => Err(explain::missing(self, self.failure(error), path).await),
         }
     }
 

@@ -97,6 +97,7 @@ pub struct Request {
     pub(crate) replay: Replay,
     pub(crate) any_status: bool,
     pub(crate) once: bool,
+    pub(crate) refuses_lockout: bool,
     pub(crate) consistency: Option<Consistency>,
 }
 
@@ -112,6 +113,7 @@ impl Request {
             replay,
             any_status: false,
             once: false,
+            refuses_lockout: false,
             consistency: None,
         }
     }
@@ -163,6 +165,14 @@ impl Request {
     #[must_use]
     pub fn with_body(mut self, body: Json) -> Self {
         self.body = Some(body);
+        self
+    }
+
+    /// Makes the server answer 400 to a change of a policy, an auth method or an identity after which
+    /// it would reject this request.
+    #[must_use]
+    pub fn refusing_lockout(mut self) -> Self {
+        self.refuses_lockout = self.method != reqwest::Method::GET;
         self
     }
 

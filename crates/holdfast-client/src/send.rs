@@ -248,6 +248,12 @@ pub(crate) fn headers(
     token: Option<&Token>,
 ) -> Result<HeaderMap, CallError> {
     let mut headers = own_headers(client)?;
+    if request.refuses_lockout {
+        headers.insert(
+            "x-holdfast-refuse-lockout",
+            HeaderValue::from_static("true"),
+        );
+    }
     headers.extend((*client.inline_login).clone());
     if let Some(token) = token.filter(|token| !token.is_empty()) {
         let mut value = HeaderValue::from_str(token.expose()).map_err(|_| {

@@ -68,6 +68,8 @@ pub struct Client {
     pub waits: Option<Weak<()>>,
     /// What the request occupies on this node.
     pub slot: RequestSlot,
+    /// For a change of the cluster settings: the pipeline's `ProxyTrial`.
+    pub proxy_trial: Option<Arc<dyn std::any::Any + Send + Sync>>,
 }
 
 /// Inline authentication: a request that contains its own login.

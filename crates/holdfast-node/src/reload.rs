@@ -5,7 +5,8 @@ use crate::telemetry::{log_variables, set_log_level};
 use std::path::Path;
 
 /// The keys that need no restart: their section, and how they begin.
-const LIVE_KEYS: [(&str, &str); 5] = [
+const LIVE_KEYS: [(&str, &str); 6] = [
+    ("api", "ignore_cluster_proxies"),
     ("log", "level"),
     ("peer", "tls_names"),
     ("api", "x_forwarded_for_"),

@@ -4,9 +4,9 @@
 //! unsealed, so that it stays reachable through a load balancer without trusting what other hosts replicate.
 
 use crate::certificates::{Stamp, stamp};
-use crate::config::{Config, ConfigError, trusted_proxies};
+use crate::config::{Config, ConfigError};
 use crate::reload::changed_sections;
-use holdfast_api::Proxies;
+use holdfast_api::{Proxies, TrustedProxies};
 use holdfast_consensus::{Consensus, ReadLeases};
 use holdfast_request::{ClusterSettings, Core, SettingsReport, SettingsRevision};
 use holdfast_transport::replace_secret_file;
@@ -25,6 +25,7 @@ pub(crate) struct LiveSettings {
     of_cluster: SettingsRevision,
     copy_file: PathBuf,
     is_copy_saved: bool,
+    ignores_cluster_proxies: bool,
     pub(crate) allow_faults: bool,
     pub(crate) report: SettingsReport,
 }
@@ -41,6 +42,7 @@ impl LiveSettings {
             started: config.clone(),
             config_file: None,
             allow_faults: config.gameday.allow_faults,
+            ignores_cluster_proxies: config.api.ignore_cluster_proxies,
             consensus,
             proxies,
             is_copy_saved: copy.is_ok(),
@@ -94,10 +96,12 @@ impl LiveSettings {
         let config = loaded?;
         if is_reload {
             report.of_file = settings_in(&config);
+            self.ignores_cluster_proxies = config.api.ignore_cluster_proxies;
             self.allow_faults = config.gameday.allow_faults;
         }
         report.of_file.tls_names.clone_from(&config.peer.tls_names);
         report.pending_reload = report.of_file != settings_in(&config)
+            || self.ignores_cluster_proxies != config.api.ignore_cluster_proxies
             || self.allow_faults != config.gameday.allow_faults;
         report.pending_restart = changed_sections(&self.started, config);
         Ok(())
@@ -106,9 +110,13 @@ impl LiveSettings {
     /// Passes changed settings to the listeners and to consensus.
     pub(crate) fn apply(&mut self) -> Result<(), String> {
         let of_file = self.report.of_file.clone();
-        let settings = self.of_cluster.settings.clone().over(of_file);
+        let mut of_cluster = self.of_cluster.settings.clone();
+        if self.ignores_cluster_proxies {
+            of_cluster = of_cluster.without_proxies();
+        }
+        let settings = of_cluster.over(of_file);
         if settings != self.report.applied {
-            let trusted = trusted_proxies(&settings)?;
+            let trusted = TrustedProxies::of(&settings)?;
             for proxies in &self.proxies {
                 proxies.replace(trusted.clone());
             }
@@ -125,7 +133,7 @@ fn read_copy(file: &Path) -> io::Result<SettingsRevision> {
         Err(error) if error.kind() == ErrorKind::NotFound => SettingsRevision::default(),
         bytes => serde_json::from_slice(&bytes?)?,
     };
-    trusted_proxies(&copy.settings).map_err(io::Error::other)?;
+    TrustedProxies::of(&copy.settings).map_err(io::Error::other)?;
     Ok(copy)
 }
 

@@ -38,6 +38,7 @@ pub use cluster::own_state::{Certificates, SettingsReport, StartSettings};
 pub use cluster::settings::{ClusterSettings, SettingsRevision};
 pub use core::Core;
 pub use features::quotas::RateState;
+pub use features::self_lockout::ProxyTrial;
 pub use holdfast_contract::{Compatibility, NamespaceLimits, NodeSettings};
 pub use pipeline::Answer;
 pub use sys::cors::Cors;

@@ -6,7 +6,7 @@ const ORDER: &str = "pipeline core sys background telemetry \
     features::incident features::capabilities features::login features::leases features::wrapping \
     features::approvals features::events features::idempotency features::audit_search \
     features::anomalies features::quotas features::lockout features::disk_full \
-    features::migration \
+    features::self_lockout features::migration \
     seal cluster base";
 /// The only files of the pipeline that import features.
 const STEPS: [&str; 2] = ["pipeline/steps.rs", "pipeline/actions.rs"];

@@ -9,7 +9,8 @@ mod protocol;
 
 use crate::slots::Source;
 use holdfast_contract::Refusal;
-use http::Request;
+use holdfast_request::{ClusterSettings, ProxyTrial};
+use http::{HeaderValue, Request};
 use ipnet::IpNet;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
@@ -32,6 +33,33 @@ pub struct TrustedProxies {
     pub forwarded_for: ForwardedFor,
     /// Proxies that pass TCP through.
     pub protocol: ProxyProtocol,
+}
+
+impl TrustedProxies {
+    /// The rules in these settings.
+    ///
+    /// # Errors
+    /// If an address is not a CIDR block.
+    pub fn of(settings: &ClusterSettings) -> Result<Self, String> {
+        let networks = |list: &[String]| -> Result<Vec<_>, String> {
+            let parse = |text: &String| text.parse::<IpNet>().map_err(|why| why.to_string());
+            list.iter().map(parse).collect()
+        };
+        let hop_skips = settings.x_forwarded_for_hop_skips.unwrap_or(0);
+        let behavior = settings.proxy_protocol_behavior.as_deref();
+        Ok(Self {
+            forwarded_for: ForwardedFor {
+                authorized: networks(&settings.x_forwarded_for_authorized_addrs)?,
+                hop_skips: usize::try_from(hop_skips).unwrap_or(usize::MAX),
+                reject_not_authorized: settings.x_forwarded_for_reject_not_authorized == Some(true),
+                reject_not_present: settings.x_forwarded_for_reject_not_present == Some(true),
+            },
+            protocol: ProxyProtocol {
+                authorized: networks(&settings.proxy_protocol_authorized_addrs)?,
+                deny_unauthorized: behavior == Some(ClusterSettings::DENY_UNAUTHORIZED),
+            },
+        })
+    }
 }
 
 /// The rules for the `X-Forwarded-For` header.
@@ -85,15 +113,15 @@ impl Peer {
 /// Applies the rules for one listener. They can be replaced while it runs.
 pub struct Proxies {
     trusted: RwLock<TrustedProxies>,
-    /// When each warning was last logged.
-    warned: Mutex<BTreeMap<&'static str, Instant>>,
+    /// When each warning was last logged; `None` in a trial, which logs nothing.
+    warned: Option<Mutex<BTreeMap<&'static str, Instant>>>,
 }
 
 impl Proxies {
     pub(crate) fn new(trusted: TrustedProxies) -> Self {
         Self {
             trusted: RwLock::new(trusted),
-            warned: Mutex::default(),
+            warned: Some(Mutex::default()),
         }
     }
 
@@ -211,7 +239,9 @@ impl Proxies {
     }
 
     fn is_due(&self, message: &'static str, now: Instant) -> bool {
-        let mut warned = self.warned.lock();
+        let Some(mut warned) = self.warned.as_ref().map(Mutex::lock) else {
+            return false;
+        };
         let last = warned.get(message);
         let is_due = last.is_none_or(|last| now >= *last + WARNING_INTERVAL_MIN);
         if is_due {
@@ -219,6 +249,41 @@ impl Proxies {
         }
         is_due
     }
+}
+
+/// Repeats a request under other rules, as if on a new connection.
+pub(crate) fn trial(peer: Peer, forwarded_for: Vec<HeaderValue>) -> ProxyTrial {
+    let mut request = Request::new(());
+    for line in forwarded_for {
+        request.headers_mut().append(forwarded_for::HEADER, line);
+    }
+    ProxyTrial(Box::new(move |settings| {
+        let proxies = Proxies {
+            trusted: RwLock::new(TrustedProxies::of(settings)?),
+            warned: None,
+        };
+        let from = peer.named_by.unwrap_or(peer.address);
+        if !proxies.accepts(Peer::new(from)) {
+            return Err(format!(
+                "your connection comes from {}, which is not in proxy_protocol_authorized_addrs",
+                from.ip()
+            ));
+        }
+        let client = proxies
+            .forwarded_client(&request, peer)
+            .map_err(|why| why.to_string())?;
+        Ok(client.unwrap_or(peer.address).ip())
+    }))
+}
+
+/// The lines of a request's `X-Forwarded-For` header.
+pub(crate) fn forwarded_for<B>(request: &Request<B>) -> Vec<HeaderValue> {
+    request
+        .headers()
+        .get_all(forwarded_for::HEADER)
+        .iter()
+        .cloned()
+        .collect()
 }
 
 fn canonical(address: SocketAddr) -> SocketAddr {

@@ -1,8 +1,10 @@
 //! `holdfast cluster settings`.
 
 use crate::failure::Failure;
+use crate::input::confirm;
+use crate::output::print_stderr;
 use crate::response::{data_of, without_nulls};
-use crate::session::Session;
+use crate::session::{Session, lockout};
 use clap::Args;
 use holdfast_client::Request;
 use serde::Serialize;
@@ -56,6 +58,10 @@ pub(crate) struct SettingsArgs {
     /// Settings to remove, such as `tls_names`.
     #[arg(long, value_name = "SETTING", value_delimiter = ',')]
     unset: Option<Vec<String>>,
+    /// Do not ask before a change after which the node would reject this command.
+    #[arg(long)]
+    #[serde(skip)]
+    yes: bool,
 }
 
 impl SettingsArgs {
@@ -63,13 +69,23 @@ impl SettingsArgs {
         for name in self.unset.iter_mut().flatten() {
             *name = name.replace('-', "_");
         }
-        let changes = without_nulls(&json!(self));
+        let mut changes = without_nulls(&json!(self));
         let request = if changes.is_empty() {
             Request::get(PATH)
         } else {
-            Request::post(PATH, changes.into())
+            Request::post(PATH, changes.clone().into())
         };
-        let settings = data_of(&session.call(request).await?);
+        let mut result = session.client.call(request).await;
+        if let Some(warning) = lockout(&result) {
+            print_stderr(&warning);
+            confirm("Change it anyway?", self.yes)?;
+            changes.insert("allow_lockout".to_owned(), true.into());
+            result = session
+                .client
+                .call(Request::post(PATH, changes.into()))
+                .await;
+        }
+        let settings = data_of(&session.answered(PATH, result).await?);
         if session.out.is_json() {
             return session.out.json(&settings);
         }

@@ -1,7 +1,6 @@
 //! The section `[api]`. Its keys for proxies have the names that Vault's TCP listener gives them.
 
 use super::{TlsChoice, is_default};
-use holdfast_api::{ForwardedFor, ProxyProtocol, TrustedProxies};
 use holdfast_connectors::outbound::Network;
 use holdfast_request::ClusterSettings;
 use serde::{Deserialize, Serialize};
@@ -41,6 +40,10 @@ pub struct ApiSection {
     /// can, without a PROXY header. `deny_unauthorized` closes their connections.
     #[serde(default, skip_serializing_if = "is_default")]
     pub proxy_protocol_behavior: Option<ProxyProtocolBehavior>,
+    /// Whether this node ignores the proxy rules in the cluster settings, as a way back after they
+    /// have locked you out. The rules in this file still apply.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ignore_cluster_proxies: bool,
     /// The TLS certificate and key, or `"off"` for plain HTTP on a loopback address.
     pub tls: TlsChoice,
 }
@@ -70,6 +73,7 @@ impl ApiSection {
             x_forwarded_for_reject_not_present: false,
             proxy_protocol_authorized_addrs: Vec::new(),
             proxy_protocol_behavior: None,
+            ignore_cluster_proxies: false,
             tls,
         }
     }
@@ -113,31 +117,10 @@ impl ApiSection {
     }
 }
 
-/// The rules for a listener. Fails if an address is not valid.
-pub(crate) fn trusted_proxies(settings: &ClusterSettings) -> Result<TrustedProxies, String> {
-    let networks = |list: &[String]| -> Result<Vec<_>, String> {
-        let parse = |text: &String| Network::try_from(text.clone()).map(Into::into);
-        list.iter().map(parse).collect()
-    };
-    let hop_skips = settings.x_forwarded_for_hop_skips.unwrap_or(0);
-    let behavior = settings.proxy_protocol_behavior.as_deref();
-    Ok(TrustedProxies {
-        forwarded_for: ForwardedFor {
-            authorized: networks(&settings.x_forwarded_for_authorized_addrs)?,
-            hop_skips: usize::try_from(hop_skips).unwrap_or(usize::MAX),
-            reject_not_authorized: settings.x_forwarded_for_reject_not_authorized == Some(true),
-            reject_not_present: settings.x_forwarded_for_reject_not_present == Some(true),
-        },
-        protocol: ProxyProtocol {
-            authorized: networks(&settings.proxy_protocol_authorized_addrs)?,
-            deny_unauthorized: behavior == Some(ClusterSettings::DENY_UNAUTHORIZED),
-        },
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use holdfast_api::TrustedProxies;
 
     const PLAIN: &str = "listen = \"127.0.0.1:8200\"\ntls = \"off\"\n";
 
@@ -164,7 +147,7 @@ mod tests {
         let TrustedProxies {
             forwarded_for,
             protocol,
-        } = trusted_proxies(&api.proxy_settings()).unwrap();
+        } = TrustedProxies::of(&api.proxy_settings()).unwrap();
         assert_eq!(forwarded_for.authorized[0].to_string(), "10.0.0.50/32");
         assert_eq!(forwarded_for.hop_skips, 2);
         assert!(forwarded_for.reject_not_present && !forwarded_for.reject_not_authorized);

@@ -12,7 +12,6 @@ mod vault;
 pub(crate) use environment::data_dir_from_environment;
 pub use environment::{key_of_variable, variables_in_use};
 
-pub(crate) use api::trusted_proxies;
 pub use api::{ApiSection, ProxyProtocolBehavior};
 pub(crate) use descriptors::{DescriptorBudget, OPEN_FILES_MIN};
 pub use limits::LimitSection;

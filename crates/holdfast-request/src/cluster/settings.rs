@@ -46,6 +46,7 @@ pub(crate) static ROUTES: &[Route] = &[Route::new(
         public("read_lease_holders", FieldKind::IntegerList, "IDs of the nodes that hold read leases. Without IDs and regions, all do."),
         public("read_lease_regions", FieldKind::TextList, "Regions whose nodes hold read leases."),
         public(create_update::SETTING, FieldKind::Boolean, "Require the same one of `create` and `update` as Vault. `sys/migration` lists the policies that turning it on affects."),
+        public("allow_lockout", FieldKind::Boolean, "Make the change although the node would then reject this request. It is not stored."),
         public("unset", FieldKind::TextList, "Names of settings to remove, so that each node's configuration file decides."),
     ],
     &[SysMethod::read(read), SysMethod::write(write)],
@@ -117,6 +118,18 @@ impl ClusterSettings {
             read_leases: self.read_leases.or(file.read_leases),
             read_lease_holders: self.read_lease_holders.or(file.read_lease_holders),
             read_lease_regions: self.read_lease_regions.or(file.read_lease_regions),
+        }
+    }
+
+    /// Without the rules for proxies.
+    #[must_use]
+    pub fn without_proxies(self) -> Self {
+        Self {
+            tls_names: self.tls_names,
+            read_leases: self.read_leases,
+            read_lease_holders: self.read_lease_holders,
+            read_lease_regions: self.read_lease_regions,
+            ..Self::default()
         }
     }
 
@@ -252,7 +265,7 @@ fn store(txn: &mut Txn, revision: SettingsRevision, is_put_back: bool) -> Result
     )
 }
 
-fn current(txn: &mut Txn) -> Result<SettingsRevision, Refusal> {
+pub(crate) fn current(txn: &mut Txn) -> Result<SettingsRevision, Refusal> {
     let text =
         "a snapshot was just restored, and the cluster settings are not known yet; try again";
     let record = load(txn)?.ok_or_else(|| Refusal::Unavailable(text.to_owned()))?;

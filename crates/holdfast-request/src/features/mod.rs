@@ -13,4 +13,5 @@ pub(crate) mod lockout;
 pub(crate) mod login;
 pub(crate) mod migration;
 pub(crate) mod quotas;
+pub(crate) mod self_lockout;
 pub(crate) mod wrapping;

@@ -380,7 +380,7 @@ impl Evaluation<'_, '_> {
             return Err(Refusal::Internal("handler of a read operation wrote data"));
         }
         reply.warnings.splice(0..0, warnings);
-        steps::after_handler(&mut ctx, seen, &acl, matched.route, &call, reply)
+        steps::after_handler(self.core, &mut ctx, seen, &acl, matched.route, &call, reply)
     }
 
     /// The call of a handler. Invalid parameters must be reported only after the policy check;

@@ -11,7 +11,7 @@ use crate::base::{Base, migration, outbound, suspension};
 use crate::core::Core;
 use crate::features::idempotency::{self, Idempotent, Prepared};
 use crate::features::{
-    approvals, capabilities, disk_full, events, leases, lockout, login, wrapping,
+    approvals, capabilities, disk_full, events, leases, lockout, login, self_lockout, wrapping,
 };
 use holdfast_access::{Acl, ControlGroup, tokens};
 use holdfast_barrier::{Txn, Unseal};
@@ -61,9 +61,10 @@ pub(super) fn after_authorization(
     approvals::hold(ctx, seen.request, matched, call, needed)
 }
 
-/// Completes a handler's reply in its transaction: filters listings, issues tokens and leases, and
-/// wraps the response.
+/// Completes a handler's reply in its transaction: refuses a lockout, filters listings, issues tokens
+/// and leases, and wraps the response.
 pub(super) fn after_handler(
+    core: &Core,
     ctx: &mut SysContext<'_>,
     seen: &Seen<'_>,
     acl: &Acl,
@@ -72,6 +73,7 @@ pub(super) fn after_handler(
     mut reply: Reply,
 ) -> Result<Evaluated, Refusal> {
     let request = seen.request;
+    self_lockout::check(ctx, &core.own_state, request, call)?;
     if reply.again {
         migration::check_steps(ctx, route)?;
     }
