@@ -5,8 +5,8 @@
 //!   If the response is all that is left to do, both records are written together.
 //! - Every transaction reads the settings, so no change commits on a node that does not know a new
 //!   device yet.
-//! - Operators can disable a device, seal the cluster, transfer leadership and read metrics even if
-//!   no device works.
+//! - Operators can replace devices, seal the cluster, transfer leadership and read metrics even if
+//!   no device works, and key holders can generate a root token for that.
 //! - A sealed node has no key. Its records contain no values, and the request does not depend on
 //!   them.
 
@@ -32,12 +32,14 @@ const STORE_ATTEMPTS: usize = 3;
 /// Whether the request is allowed although no device stores its record. Otherwise an operator could
 /// not recover from a full disk.
 fn is_exempt(request: &Request) -> bool {
-    let path = request.path.as_str();
-    match request.operation {
-        Operation::Delete => path.starts_with("sys/audit/"),
-        Operation::Write => matches!(path, "sys/seal" | "sys/step-down"),
-        // They contain no secrets, and alerts about failing devices need them.
-        Operation::Read => path == "sys/metrics",
+    let path = request.path.as_str().trim_end_matches('/');
+    match (request.operation, path) {
+        (Operation::Write | Operation::Delete, _) if path.starts_with("sys/audit/") => true,
+        (Operation::Write, "sys/seal" | "sys/step-down")
+        // They contain no secrets, and alerts about failing devices need the metrics.
+        | (Operation::Read, "sys/metrics" | "sys/audit")
+        // The transcript records the ceremony.
+        | (_, "sys/generate-root" | "sys/generate-root/attempt" | "sys/generate-root-token/attempt") => true,
         _ => false,
     }
 }
