@@ -448,7 +448,7 @@ tests:
     interval: 1m
     input_series:
       - { series: 'up{job="holdfast", cluster="c", instance="a"}', values: '1x90' }
-      - { series: 'holdfast_rotations_total{cluster="c", instance="a", outcome="failed"}', values: '0+1x90' }
+      - { series: 'holdfast_rotations_total{cluster="c", instance="a", outcome="failed"}', values: '0+1x8 8x60 9x20' }
       - { series: 'up{job="holdfast", cluster="c", instance="b"}', values: '1x90' }
       - { series: 'up{job="holdfast", cluster="c", instance="c"}', values: '1x90' }
       - { series: 'holdfast_scheduled_snapshot_age_seconds{cluster="c", instance="a"}', values: '0+60x90' }

@@ -297,7 +297,8 @@ groups:
           runbook: "docs/operations/runbooks.md#holdfastleasenotrevoked"
       - alert: HoldfastRotationFailing
         expr: >-
-          sum by (cluster) (increase(holdfast_rotations_total{outcome="failed"}[1h])) > 2
+          sum by (cluster) (increase(holdfast_rotations_total{outcome="failed"}[4h])) > 2
+          and sum by (cluster) (increase(holdfast_rotations_total{outcome="failed"}[70m])) > 0
         for: 5m
         labels:
           severity: ticket

@@ -223,7 +223,9 @@ pub(crate) fn leases(facts: &Facts, checked: &mut Checked) -> Fact<()> {
             (
                 Weight::Serious,
                 what,
-                format!("Then revoke them again. List them: holdfast read {list} type=irrevocable"),
+                format!(
+                    "Then: holdfast lease revoke {flags}. List them: holdfast read {list} type=irrevocable"
+                ),
             )
         } else {
             let what = format!("{path} has leases whose revocation has failed ({count})");

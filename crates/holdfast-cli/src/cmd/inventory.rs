@@ -32,6 +32,9 @@ pub(crate) struct Inventory {
     /// Only secrets that have exceeded their `max_age`.
     #[arg(long)]
     overdue: bool,
+    /// Include all namespaces below this one.
+    #[arg(long, conflicts_with = "path")]
+    child_namespaces: bool,
     /// Only secrets that have not been read for this long, such as 90d.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     unread: Option<Duration>,
@@ -86,13 +89,19 @@ impl Inventory {
             location.require_versions()?;
             return Ok(vec![location]);
         }
-        let answer = session.call(Request::get("sys/internal/ui/mounts")).await?;
-        let mounts = answer.data().and_then(|data| data["secret"].as_object());
-        let is_versioned =
-            |mount: &Json| mount["type"] == "kv" && mount["options"]["version"] == "2";
-        let mounts = mounts.into_iter().flatten();
-        let mounts = mounts.filter(|(_, mount)| is_versioned(mount));
-        Ok(mounts.map(|(path, _)| Location::versioned(path)).collect())
+        let mut found = Vec::new();
+        for prefix in super::namespace::prefixes(session, self.child_namespaces).await? {
+            let answer = session
+                .call(Request::get(&format!("{prefix}sys/internal/ui/mounts")))
+                .await?;
+            let mounts = answer.data().and_then(|data| data["secret"].as_object());
+            let is_versioned =
+                |mount: &Json| mount["type"] == "kv" && mount["options"]["version"] == "2";
+            let mounts = mounts.into_iter().flatten();
+            let mounts = mounts.filter(|(_, mount)| is_versioned(mount));
+            found.extend(mounts.map(|(path, _)| Location::versioned(&format!("{prefix}{path}"))));
+        }
+        Ok(found)
     }
 
     fn wants(&self, item: &Item, now: OffsetDateTime) -> bool {
@@ -235,6 +244,7 @@ mod tests {
     #[test]
     fn unread_secrets_are_selected() {
         let only = Inventory {
+            child_namespaces: false,
             path: None,
             owner: None,
             overdue: false,

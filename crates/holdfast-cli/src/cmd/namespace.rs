@@ -64,6 +64,29 @@ pub(crate) enum Namespace {
     },
 }
 
+/// The path prefixes of the session's namespace, which is empty, and if wanted of all below it.
+pub(super) async fn prefixes(
+    session: &Session,
+    has_children: bool,
+) -> Result<Vec<String>, Failure> {
+    let (mut found, mut next) = (vec![String::new()], 0);
+    while has_children && let Some(above) = found.get(next).cloned() {
+        if let Some(response) = session
+            .find(Request::list(&format!("{above}sys/namespaces")))
+            .await?
+        {
+            let names = crate::response::data_of(&response)["keys"].take();
+            found.extend(
+                crate::response::elements(&names)
+                    .iter()
+                    .filter_map(|name| Some(format!("{above}{}", name.as_str()?))),
+            );
+        }
+        next += 1;
+    }
+    Ok(found)
+}
+
 impl Namespace {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         let route = |path: &str| format!("sys/namespaces/{}", path.trim_matches('/'));

@@ -12,7 +12,11 @@ use serde_json::{Value as Json, json};
 #[derive(Subcommand)]
 pub(crate) enum Rotation {
     /// List the rotation schedules, failures, and clients that have not fetched the new secret.
-    List,
+    List {
+        /// Include all namespaces below this one.
+        #[arg(long)]
+        child_namespaces: bool,
+    },
     /// Rotate a secret now. If a canary is testing the new value, this ends the test.
     Run {
         /// Path of the secret, as shown by `holdfast rotation list`.
@@ -22,7 +26,30 @@ pub(crate) enum Rotation {
 
 impl Rotation {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let response = session.call(Request::get("sys/rotations")).await?;
+        let mut response = session.call(Request::get("sys/rotations")).await?;
+        let has_children = matches!(
+            self,
+            Self::List {
+                child_namespaces: true
+            }
+        );
+        for prefix in &super::namespace::prefixes(session, has_children).await?[1..] {
+            let below = data_of(
+                &session
+                    .call(Request::get(&format!("{prefix}sys/rotations")))
+                    .await?,
+            );
+            if let Some(Json::Array(all)) = response
+                .body
+                .as_mut()
+                .and_then(|body| body.pointer_mut("/data/rotations"))
+            {
+                for mut one in elements(&below["rotations"]).iter().cloned() {
+                    one["namespace"] = prefix.as_str().into();
+                    all.push(one);
+                }
+            }
+        }
         let data = data_of(&response);
         let all = elements(&data["rotations"]);
         let Self::Run { path } = self else {
@@ -58,7 +85,10 @@ fn show(session: &Session, all: &[Json]) -> Result<(), Failure> {
     }
     let row = |one: &Json| {
         vec![
-            plain_text(&one["path"]),
+            match one["namespace"].as_str() {
+                Some(namespace) => format!("{} in {namespace}", plain_text(&one["path"])),
+                None => plain_text(&one["path"]),
+            },
             plain_text(&one["state"]),
             short_time(&one["last_rotation"]),
             short_time(&one["next_rotation"]),

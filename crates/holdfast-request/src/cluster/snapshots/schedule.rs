@@ -555,11 +555,14 @@ fn delete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn run_now(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    known(ctx, call)?;
+    let is_paused = known(ctx, call)?.is_paused(ctx.txn) || ctx.txn.is_outbound_paused()?;
     let name = call.param("name");
     let mut status = load_status(ctx.txn, name)?;
     status.next_ms = ctx.now_ms();
     store_status(ctx.txn, name, &status)?;
+    if is_paused {
+        return Ok(Reply::none().warn("nothing is saved while the schedule is paused; `holdfast operator snapshot schedule list` says how to resume it"));
+    }
     Ok(Reply::none())
 }
 

@@ -456,12 +456,44 @@ fn revoke_prefix(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal
         return Ok(counted(call, reply, count));
     }
     let places = places(ctx, prefix)?;
-    let found = some_leases(ctx, &places, REVOKED_AT_ONCE, wanted)?;
-    let ids: Vec<LeaseId> = found.iter().map(|lease| LeaseId::of(lease)).collect();
+    // One pass also takes the leases that have ended but still have their secrets. Further ones find what was issued meanwhile.
+    let (mut place, mut cursor) = ctx.progress::<(usize, Vec<u8>)>().unwrap_or_default();
+    let mut ids = Vec::new();
+    while ids.is_empty()
+        && let Some((mount, path)) = places.get(place)
+    {
+        let next = leases::next_below(
+            ctx.txn,
+            ctx.namespace,
+            *mount,
+            path,
+            &mut cursor,
+            REVOKED_AT_ONCE,
+        )?;
+        if next.is_empty() {
+            (place, cursor) = (place + 1, Vec::new());
+        }
+        for id in next {
+            let remains = |lease: Arc<Lease>| {
+                wanted(&lease)
+                    || matches!(lease.state, LeaseState::Active | LeaseState::Revoking)
+                    || lease.attempts > 0
+            };
+            ids.extend(
+                leases::load(ctx.txn, ctx.namespace, &id)?
+                    .is_some_and(remains)
+                    .then_some(id),
+            );
+        }
+    }
+    if ids.is_empty() {
+        let found = some_leases(ctx, &places, REVOKED_AT_ONCE, wanted)?;
+        ids.extend(found.iter().map(|lease| LeaseId::of(lease)));
+    }
     for id in &ids {
         leases::end(ctx.txn, ctx.namespace, id)?;
     }
-    let mut reply = Reply::none();
+    let mut reply = Reply::again_with((place, cursor));
     if places.is_empty() {
         reply = reply.warn(no_mount(ctx, prefix)?);
     }

@@ -2,11 +2,14 @@
 
 use crate::features::lockout;
 use holdfast_barrier::ScanGuard;
+use holdfast_contract::mount_walk::{MountVisit, MountWalk};
 use holdfast_contract::{
     Call, Field, FieldKind, Guard, Lockout, MountEntry, Refusal, Reply, Route, SysContext,
-    SysMethod, mounts,
+    SysMethod, mounts, namespaces,
 };
-use serde_json::json;
+use holdfast_types::NamespaceId;
+use serde_json::{Value as Json, json};
+use std::collections::BTreeMap;
 
 const MOUNT: Field = Field::new(
     "mount_accessor",
@@ -21,7 +24,7 @@ const USER: Field = Field::new("alias_identifier", FieldKind::Name, "Name of the
 pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "locked-users",
-        "Lists the locked-out users of each auth method.",
+        "Lists the locked-out users of each auth method, in this namespace and those below it.",
         &[MOUNT],
         &[SysMethod::read(list)],
     )
@@ -41,40 +44,62 @@ fn has_lockouts(mount: &MountEntry) -> bool {
     mount.is_auth() || mount.id == mounts::IDENTITY
 }
 
+/// The number of locked users, and the mounts that have them, by the path and ID of their namespace.
+type LockedUsers = BTreeMap<(String, NamespaceId), (usize, Vec<Json>)>;
+
 fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let wanted = call.fields.text("mount_accessor").unwrap_or_default();
-    let mut shown = Vec::new();
-    let mut total = 0;
-    for mount in mounts::all(ctx.txn, ctx.namespace)? {
-        if mount.lockout.disabled
-            || !has_lockouts(&mount)
+    let visit = |at: MountVisit<'_>, found: &mut LockedUsers| {
+        let mount = at.mount;
+        if at.is_removed
+            || mount.lockout.disabled
+            || !has_lockouts(mount)
             || !wanted.is_empty() && mount.accessor != wanted
         {
-            continue;
+            return Ok(());
         }
-        let names = Lockout::names(ctx.namespace, mount.id);
-        let stored = ctx
+        let names = Lockout::names(at.namespace, mount.id);
+        let stored = at
             .txn
             .read_all_below::<Lockout>(&names, ScanGuard::PointInTime)?;
         let mut users: Vec<String> = stored
             .into_iter()
-            .filter(|(_, lockout)| lockout.until_ms > ctx.now_ms())
+            .filter(|(_, lockout)| lockout.until_ms > at.txn.now_ms())
             .map(|(user, _)| user)
             .collect();
         users.sort_unstable();
         if !users.is_empty() {
-            total += users.len();
+            let (count, shown) = found
+                .entry((at.namespace_path.to_owned(), at.namespace))
+                .or_default();
+            *count += users.len();
             shown.push(json!({
                 "mount_accessor": mount.accessor,
                 "counts": users.len(),
                 "alias_identifiers": users,
             }));
         }
+        Ok(())
+    };
+    let mut walk = match ctx.progress::<MountWalk<LockedUsers>>() {
+        Some(walk) => walk,
+        None => MountWalk::new(
+            "",
+            [
+                namespaces::all_below(ctx.txn, ctx.namespace)?,
+                vec![ctx.namespace],
+            ]
+            .concat(),
+        ),
+    };
+    if !walk.step(ctx.txn, visit)? {
+        return Ok(Reply::again_with(walk));
     }
-    let namespace = json!({
-        "namespace_id": "root", "namespace_path": "", "counts": total, "mount_accessors": shown,
-    });
-    let by_namespace = if total > 0 { vec![namespace] } else { vec![] };
+    let total: usize = walk.found.values().map(|(count, _)| count).sum();
+    let by_namespace: Vec<Json> = walk.found.into_iter().map(|((path, id), (count, shown))| {
+        let id = if id == NamespaceId::ROOT { "root".to_owned() } else { id.to_string() };
+        json!({ "namespace_id": id, "namespace_path": path, "counts": count, "mount_accessors": shown })
+    }).collect();
     Ok(Reply::json(
         json!({ "total": total, "by_namespace": by_namespace }),
     ))

@@ -69,7 +69,9 @@ impl Schedule {
             Self::List => list(session).await,
             Self::Run { name } => {
                 let request = Request::post(&format!("{RUN}/{name}"), json!({}));
-                session.call(request).await?;
+                if session.call(request).await?.status != 204 {
+                    return session.out.done("The leader saves it when the pause ends.");
+                }
                 session.out.done("The leader saves it now. `holdfast operator snapshot schedule list` shows the result.")
             }
             Self::Resume { name } => {
