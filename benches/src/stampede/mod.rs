@@ -1,5 +1,6 @@
-//! Crowds, with TLS and a file audit device: workloads that start together, writers of one secret, and overload.
+//! Crowds, with TLS and a file audit device: workloads that start together, writers of one secret, a noisy tenant, and overload.
 
+mod neighbor;
 mod overload;
 mod workloads;
 
@@ -37,6 +38,7 @@ pub(crate) struct Servers {
 pub(crate) struct Stampede {
     holdfast: CrowdFigures,
     vault: Option<CrowdFigures>,
+    neighbor: neighbor::Neighbor,
     overload: Overload,
 }
 
@@ -59,7 +61,12 @@ pub(crate) async fn measure(vault: Option<&Path>, span: Duration) -> anyhow::Res
         Some(program) => Some(crowds("Vault", &Vault::start(program).await?.servers, span).await?),
         None => None,
     };
-    let cluster = Cluster::ready_for_load(3).await;
+    let mut cluster = Cluster::configured_for_load(3).with_lan_timing();
+    cluster
+        .node(1)
+        .variables
+        .push(("HOLDFAST_OUTBOUND_ALLOW".into(), "127.0.0.1/32".into()));
+    let cluster = cluster.made_ready().await;
     let servers = Servers {
         root: cluster.root(1),
         addresses: cluster.nodes.iter().map(|node| node.api.clone()).collect(),
@@ -70,6 +77,7 @@ pub(crate) async fn measure(vault: Option<&Path>, span: Duration) -> anyhow::Res
     Ok(Stampede {
         holdfast: crowds("Holdfast", &servers, span).await?,
         vault,
+        neighbor: neighbor::measure(&servers, span).await?,
         overload: overload::measure(&servers, &cluster.keys.shares[0], span).await?,
     })
 }
@@ -126,6 +134,7 @@ impl Stampede {
             let rate = self.holdfast.hot_secret.per_second / vault.hot_secret.per_second;
             writeln!(out, "| Ratio | {time:.2} | | | | | | {rate:.1} | | |")?;
         }
+        self.neighbor.markdown(out)?;
         self.overload.markdown(out)
     }
 }
