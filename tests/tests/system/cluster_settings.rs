@@ -10,12 +10,12 @@ use holdfast_tests::{Cluster, are_installed, eventually, until};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-fn run(machine: &Machine, keys: &Keys, line: &str) -> String {
+pub(crate) fn run(machine: &Machine, keys: &Keys, line: &str) -> String {
     let output = holdfast(machine, keys, &line.split(' ').collect::<Vec<_>>());
     String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
 }
 
-async fn await_output(machine: &Machine, keys: &Keys, line: &str, text: &str) {
+pub(crate) async fn await_output(machine: &Machine, keys: &Keys, line: &str, text: &str) {
     until(text, Duration::from_secs(20), || async {
         let output = run(machine, keys, line);
         output.contains(text).then_some(()).ok_or(output)

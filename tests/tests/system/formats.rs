@@ -6,6 +6,7 @@
 use crate::database_servers::DatabaseServer;
 use crate::everything::{self, Check};
 use crate::releases::{releases, tar};
+use crate::verdicts::faults::Shim;
 use holdfast_recipients::HolderKey;
 use holdfast_tests::{Cluster, Keys, binary};
 use serde::{Deserialize, Serialize};
@@ -42,7 +43,15 @@ async fn open(fixture: &Path, known: &Known) -> Cluster {
 
 async fn record(fixture: &Path, format: u32) {
     let postgres = DatabaseServer::postgres().expect("recording needs PostgreSQL");
-    let mut cluster = Cluster::ready(1).await;
+    // A start with a wrong clock gives its dates an offset.
+    let (mut cluster, shim) = (Cluster::configured(1), Shim::new());
+    shim.shift_clock(200 * 86_400);
+    cluster.node(1).variables.extend(shim.variables());
+    let mut cluster = cluster.made_ready().await;
+    shim.shift_clock(0);
+    let is_corrected =
+        async || cluster.root(1).get("sys/clock").await.body["data"]["offset_seconds"] != 0;
+    holdfast_tests::eventually("the offset", is_corrected).await;
     let requests = everything::write(&cluster.root(1), &postgres, format).await;
     let key = HolderKey::generate();
     let holders = [format!("Ann={}", key.recipient().fingerprint())];

@@ -43,6 +43,7 @@ mod kubernetes;
 mod kv_transfer;
 mod lifecycle;
 mod load_balancer;
+mod lockouts;
 mod manual;
 mod members;
 mod migrate;

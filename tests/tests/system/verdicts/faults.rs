@@ -53,7 +53,7 @@ impl Shim {
         self.set(&[(rule::ACTIVE, 0)]);
     }
 
-    pub(super) fn shift_clock(&self, seconds: i64) {
+    pub(crate) fn shift_clock(&self, seconds: i64) {
         let offset = (seconds * 1_000_000_000).cast_unsigned();
         self.set(&[
             (clock::OFFSET_NS, offset),

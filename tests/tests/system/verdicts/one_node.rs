@@ -85,8 +85,6 @@ async fn each_omission_is_reported() {
     configure_seal(&cluster, 1);
     configure(&cluster, 1, "[limits]\nwaiting_requests = 1\n");
     cluster.configure_read_leases(&[1]).unwrap();
-    // The first start has a wrong clock.
-    shim.shift_clock(600);
     cluster.node(1).variables = shim.variables();
     cluster.start(1).await;
     cluster.initialize(1, 1).await;
@@ -115,13 +113,19 @@ async fn each_omission_is_reported() {
     std::fs::rename(moved, key).unwrap();
 
     cluster.node(1).stop();
-    shim.shift_clock(0);
+    shim.shift_clock(2 * 86_400);
     std::fs::write(cluster.dir().join("seal-1.key"), "f".repeat(64)).unwrap();
     cluster.start(1).await;
     cluster.unseal(1).await;
     configure(&cluster, 1, "[mistyped]\n");
     let before = scrape(&cluster).await;
+    assert_rule_fails("clocks", "jumped by +2.0 days", &cluster).await;
+    assert_fires("HoldfastTimeJumped", &before, &cluster).await;
+    // Dates follow each step after ten seconds.
+    shim.shift_clock(600);
     assert_rule_fails("clocks", "The cluster's time is", &cluster).await;
+    shim.shift_clock(0);
+    assert_fires("HoldfastDateUnknown", &before, &cluster).await;
     assert_rule_fails("automatic seals", "own-1 on node 1: fails", &cluster).await;
     assert_fires("HoldfastCertificateExpires", &before, &cluster).await;
     assert_fires("HoldfastAutoUnsealFailing", &before, &cluster).await;

@@ -380,6 +380,25 @@ async fn all_leases_end_although_their_system_is_down() {
 }
 
 #[tokio::test]
+async fn revoke_prefix_fails_for_as_long_as_secrets_remain() {
+    let cluster = cluster_with_accounts("repaired").await;
+    for _ in 0..40 {
+        expect_ok(credentials(&cluster, &cluster.root).await);
+    }
+    for is_down in [true, true, false] {
+        with_system("repaired", |system| system.down = is_down);
+        assert_eq!(
+            cluster
+                .write("sys/leases/revoke-prefix/db", json!({}))
+                .await
+                .is_err(),
+            is_down
+        );
+    }
+    assert_eq!(accounts("repaired"), 0);
+}
+
+#[tokio::test]
 async fn revoke_prefix_retries_what_the_cluster_gave_up() {
     let cluster = cluster_with_accounts("given up").await;
     let (node, root) = (&cluster.node, &cluster.root);

@@ -422,3 +422,64 @@ async fn auth_methods_need_rights_on_sys_auth() {
     let token = cluster.token_with(without_sudo).await;
     expect_denied(node.write(&token, "sys/auth/more", kind).await);
 }
+
+#[tokio::test]
+async fn change_that_takes_its_authors_rights_is_refused_on_request() {
+    const ADMIN: &str =
+        r#"path "*" { capabilities = ["create", "read", "update", "delete", "sudo"] }"#;
+    let cluster = TestCluster::open().await;
+    cluster.policy(&cluster.node, "admin", ADMIN).await;
+    cluster
+        .post("sys/auth/userpass", json!({ "type": "userpass" }))
+        .await;
+    let user = json!({ "password": "p", "policies": "admin" });
+    cluster.post("auth/userpass/users/u", user).await;
+    let login = cluster
+        .node
+        .post("", "auth/userpass/login/u", json!({ "password": "p" }))
+        .await
+        .auth
+        .unwrap();
+    let denial = json!({ "policy": r#"path "sys/*" { capabilities = ["deny"] }"# });
+    for (operation, path, body, locks_out) in [
+        (Write, "sys/policies/acl/other", denial.clone(), false),
+        (Write, "sys/policies/acl/default", denial, true),
+        (Delete, "sys/policy/admin", json!({}), true),
+        (Delete, "sys/auth/userpass", json!({}), true),
+        (
+            Write,
+            "identity/entity",
+            json!({ "id": login.entity_id, "disabled": true }),
+            true,
+        ),
+        (
+            Write,
+            "sys/policies/acl/admin",
+            json!({ "policy": ADMIN }),
+            false,
+        ),
+    ] {
+        let answer =
+            cluster
+                .node
+                .adjusted(&login.client_token, operation, path, body, |incoming| {
+                    incoming
+                        .client
+                        .headers
+                        .insert("x-holdfast-refuse-lockout", 1.into());
+                });
+        let error = answer
+            .await
+            .result
+            .err()
+            .map(|why| why.to_string().contains("lock you out"));
+        assert_eq!(error, locks_out.then_some(true), "{path}");
+    }
+    assert!(
+        cluster
+            .node
+            .delete(&login.client_token, "sys/policy/admin")
+            .await
+            .is_ok()
+    );
+}

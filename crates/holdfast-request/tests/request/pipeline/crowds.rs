@@ -2,7 +2,7 @@
 
 use crate::doubles::external::with_system;
 use crate::features::leases::{cluster_with_accounts, mount_accounts};
-use crate::fixture::{Node, TestCluster, Write, expect_ok, expect_refusal};
+use crate::fixture::{Node, Read, TestCluster, Write, expect_ok, expect_refusal};
 use futures::future::join_all;
 use holdfast_contract::{Incoming, Refusal, Reply, RequestSlot};
 use holdfast_request::WaitLimits;
@@ -260,4 +260,65 @@ async fn system_that_hangs_delays_only_its_own_requests() {
     );
     let (first, second) = tokio::join!(first, second);
     assert!(first.is_err() && second.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn key_that_many_requests_need_is_generated_once() {
+    // With a processor for each, all would finish before the first commit.
+    let cluster = slow_cluster(WaitLimits {
+        computations: 8,
+        ..WaitLimits::default()
+    })
+    .await;
+    cluster
+        .post("sys/mounts/transit", json!({ "type": "transit" }))
+        .await;
+    let before = cluster.replica.proposals();
+    join_all((0..8).map(|_| cluster.post("transit/keys/k", json!({ "type": "rsa-2048" })))).await;
+    assert_eq!(cluster.replica.proposals() - before, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn tenant_whose_systems_hang_leaves_room_for_others() {
+    let cluster = slow_cluster(WaitLimits {
+        requests: 4,
+        ..WaitLimits::default()
+    })
+    .await;
+    for path in [
+        "sys/namespaces/a",
+        "a/sys/namespaces/child",
+        "sys/namespaces/b",
+    ] {
+        cluster.post(path, json!({})).await;
+    }
+    for (namespace, system) in [("a", "noisy"), ("a/child", "quiet"), ("b", "quiet")] {
+        let mount = json!({ "type": "accounts", "options": { "system": system } });
+        cluster
+            .post(&format!("{namespace}/sys/mounts/db"), mount)
+            .await;
+    }
+    let send = async |operation, path: &str| {
+        let slot = RequestSlot::new((), 1);
+        cluster
+            .node
+            .adjusted(&cluster.root, operation, path, json!({}), |incoming| {
+                incoming.client.slot = slot
+            })
+            .await
+            .result
+    };
+    expect_ok(send(Read, "a/child/db/creds/dev").await);
+    let ((reached, _hangs), mut hung) = (tokio::sync::mpsc::unbounded_channel(), Vec::new());
+    for _ in 0..4 {
+        with_system("noisy", |system| {
+            system.hang = Some((false, reached.clone()))
+        });
+        let mut request = Box::pin(send(Read, "a/db/creds/dev"));
+        assert!(timeout(COMMIT * 5, &mut request).await.is_err());
+        hung.push(request);
+    }
+    expect_refusal(send(Read, "a/child/db/creds/dev").await);
+    expect_ok(send(Read, "b/db/creds/dev").await);
+    expect_ok(send(Write, "a/child/sys/leases/revoke-prefix/db").await);
 }

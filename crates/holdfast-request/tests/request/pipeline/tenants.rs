@@ -382,3 +382,34 @@ async fn unsupported_field_is_refused_unless_the_node_ignores_it() {
     let warnings = lenient.post(path, body).await.warnings;
     assert!(warnings[0].contains("scim_client_id"), "{warnings:?}");
 }
+
+#[tokio::test]
+async fn locked_users_are_listed_with_their_namespace_and_hidden_from_its_siblings() {
+    let cluster = TestCluster::open().await;
+    for (path, body) in [
+        ("sys/namespaces/a", json!({})),
+        ("sys/namespaces/b", json!({})),
+        ("a/sys/auth/userpass", json!({ "type": "userpass" })),
+        ("a/auth/userpass/users/u", json!({ "password": "right" })),
+    ] {
+        cluster.post(path, body).await;
+    }
+    for _ in 0..5 {
+        assert!(
+            cluster
+                .node
+                .write(
+                    "",
+                    "a/auth/userpass/login/u",
+                    json!({ "password": "wrong" })
+                )
+                .await
+                .is_err()
+        );
+    }
+    assert_eq!(
+        cluster.data("sys/locked-users").await["by_namespace"][0]["namespace_path"],
+        "a/"
+    );
+    assert_eq!(cluster.data("b/sys/locked-users").await["total"], 0);
+}

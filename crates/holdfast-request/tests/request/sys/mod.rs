@@ -2,6 +2,7 @@
 
 pub(crate) mod background;
 mod ceremonies;
+mod clock;
 mod cluster_settings;
 mod inventory;
 mod key_holders;
