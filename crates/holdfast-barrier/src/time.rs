@@ -155,6 +155,14 @@ impl Txn {
                 return Err(TxnError::UnknownDate(gap_ms / 1000));
             }
         }
+        // A request can have taken its time before a correction.
+        let error_ms = self
+            .calendar()
+            .indicated_ms(self.date(time_ms))
+            .abs_diff(time_ms);
+        if error_ms > DATE_GAP_MS_MAX && time_ms < self.calendar().changed_ms() {
+            return Err(TxnError::UnknownDate(error_ms / 1000));
+        }
         Ok(self.date(time_ms))
     }
 

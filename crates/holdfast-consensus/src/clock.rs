@@ -104,7 +104,7 @@ pub(crate) struct ClockCheck {
     /// A majority agreed on the time at least once.
     had_majority: bool,
     /// When the first peer's clock was compared.
-    first_at: Option<Instant>,
+    pub(crate) first_at: Option<Instant>,
     /// The time to stamp.
     pub(crate) trusted: TrustedTime,
 }

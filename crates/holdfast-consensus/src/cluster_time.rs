@@ -7,7 +7,9 @@
 //! - Time jumps only to count a shutdown of all nodes, when the first one is unsealed. A process
 //!   that knows the time since then has *resumed*, and passes it on in its answers to pings.
 
-use crate::inner::Inner;
+use crate::clock::ClockCheck;
+use crate::gossip::ANSWER_AGE_MAX;
+use crate::inner::{Inner, leadership};
 use crate::raft_types::Raft;
 use crate::timing::millis;
 use crate::{records, status};
@@ -210,8 +212,23 @@ pub(crate) fn lag_ms(inner: &Inner) -> u64 {
     if has_older_peer(inner) { 0 } else { lag_ms }
 }
 
+/// Whether this node is the only voter, and no peer could confirm a step of its clock.
+fn is_alone(inner: &Inner, raft: &Raft) -> bool {
+    let now = leadership(raft);
+    now.leads
+        && now.sole_voter
+        && inner
+            .peers
+            .all()
+            .values()
+            .all(|view| view.answered_at.elapsed() >= ANSWER_AGE_MAX)
+}
+
 /// Compares the clocks, on every node. Returns whether a leader should [`correct_offset`].
-pub(crate) fn observe(inner: &Inner) -> bool {
+pub(crate) fn observe(inner: &Inner, raft: &Raft) -> bool {
+    if is_alone(inner, raft) {
+        *inner.clock_check.lock() = ClockCheck::default();
+    }
     // Time passes without a quorum, but no entry records it.
     if status::staleness(inner).is_none_or(|age| age > inner.clock_skew_max / 2) {
         inner.has_current_time.store(false, Ordering::Release);
@@ -224,7 +241,8 @@ pub(crate) fn observe(inner: &Inner) -> bool {
 
 /// Makes dates follow the wall clocks, if those agree with each other.
 pub(crate) async fn correct_offset(inner: &Inner, raft: &Raft) -> Result<(), StorageFault> {
-    if inner.clock_agrees() != Some(true) || !has_applied_own_term(raft) {
+    if !(inner.clock_agrees() == Some(true) || is_alone(inner, raft)) || !has_applied_own_term(raft)
+    {
         return Ok(());
     }
     let replaces = inner

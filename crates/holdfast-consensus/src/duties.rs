@@ -2,7 +2,6 @@
 //! membership change or recovery, raise the format of the state, and hand over to a voter that suits better
 //! (`leader_rank.rs`).
 
-use crate::clock::ClockCheck;
 use crate::cluster_time;
 use crate::format;
 use crate::inner::{Inner, Phase, leadership};
@@ -59,7 +58,7 @@ pub(crate) async fn run(inner: Arc<Inner>) {
         let Phase::Running(raft) = inner.phase.borrow().clone() else {
             continue;
         };
-        let needs_offset = cluster_time::observe(&inner);
+        let needs_offset = cluster_time::observe(&inner, &raft);
         if leadership(&raft).leads && !inner.log.is_saving_vote() {
             if needs_offset && let Err(error) = cluster_time::correct_offset(&inner, &raft).await {
                 tracing::error!(%error, "cannot correct the cluster's dates");
@@ -88,10 +87,6 @@ async fn lead(inner: &Inner, raft: &Raft, last: &mut LastDone) {
         .records
         .is_none_or(|at| at.elapsed() >= RECORDS_INTERVAL)
     {
-        if inner.members().len() == 1 {
-            // No peer is left to confirm a step of the clock.
-            *inner.clock_check.lock() = ClockCheck::default();
-        }
         finish_change(inner, raft).await;
         records::update_all(inner, raft).await;
         recovery::give_votes(inner, raft).await;

@@ -26,7 +26,7 @@ const PING_INTERVAL_SHORT: Duration = Duration::from_millis(100);
 /// Round trips are reported if they are too long for this time. On a busy machine they are for moments, as after a start.
 const FAR_TIME: Duration = Duration::from_secs(10);
 /// Maximum age of a peer's ping response that health checks, such as for clock skew, use.
-const ANSWER_AGE_MAX: Duration = Duration::from_secs(10);
+pub(crate) const ANSWER_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// Pings `peer` until aborted.
 pub(crate) async fn ping_loop(inner: Arc<Inner>, peer: u64) {
@@ -224,6 +224,16 @@ fn check_clock(inner: &Inner, views: &BTreeMap<u64, PeerView>) {
         .filter(|(id, _)| members.contains(id))
         .map(|(_, view)| (view.answered_at, view.skew_ms(wall_ms, now)))
         .collect();
+    // A quorum must be able to agree on the time without the non-voters that are down.
+    let first_at = inner.clock_check.lock().first_at;
+    if first_at.is_some_and(|at| at.elapsed() >= ANSWER_AGE_MAX)
+        && let Ok(raft) = inner.raft()
+    {
+        let membership = metrics(&raft).membership_config;
+        members.retain(|id| {
+            views.contains_key(id) || membership.voter_ids().any(|voter| voter == *id)
+        });
+    }
     members.insert(inner.node());
     let tolerance = inner.clock_skew_max;
     let mut check = inner.clock_check.lock();

@@ -108,15 +108,16 @@ impl Calendar {
     /// that correction.
     #[must_use]
     pub fn time_ms(&self, date: Date) -> u64 {
-        let mut until_ms = u64::MAX;
-        for (from_ms, offset_ms) in self.offsets.iter().rev() {
-            let time_ms = date.unix_ms().saturating_add_signed(*offset_ms);
-            if time_ms >= *from_ms {
-                return time_ms.min(until_ms);
+        let (mut until_ms, mut skipped_at) = (u64::MAX, None);
+        for (from_ms, offset_ms) in self.offsets.iter().rev().chain(&[(0, 0)]) {
+            match date.unix_ms().saturating_add_signed(*offset_ms) {
+                time_ms if time_ms >= until_ms => skipped_at = skipped_at.or(Some(until_ms)),
+                time_ms if time_ms >= *from_ms => return time_ms,
+                _ => {}
             }
             until_ms = *from_ms;
         }
-        date.unix_ms().min(until_ms)
+        skipped_at.expect("the first span begins at 0")
     }
 
     /// The cluster time that a wall clock indicates now.
@@ -143,11 +144,21 @@ impl Calendar {
     }
 
     /// Makes a snapshot's calendar that of the cluster that restores it at `date`. Cluster time moves
-    /// to `earliest_ms`, or further so that the snapshot's age counts toward its deadlines.
-    pub fn continue_at(&mut self, snapshot_ms: u64, earliest_ms: u64, date: Date) {
+    /// to `earliest_ms`, or further so that the snapshot's age counts toward its deadlines. That
+    /// age is a jump, unless the cluster has run until `known`.
+    pub fn continue_at(
+        &mut self,
+        snapshot_ms: u64,
+        earliest_ms: u64,
+        date: Date,
+        known: Option<Date>,
+    ) {
         let indicated_ms = self.indicated_ms(date);
         self.not_before_ms = indicated_ms.max(snapshot_ms).max(earliest_ms);
-        self.note_jump((snapshot_ms, self.not_before_ms), 0);
+        self.note_jump(
+            (snapshot_ms, self.not_before_ms),
+            date.ms_after(known.unwrap_or_else(|| self.date(snapshot_ms))),
+        );
         if self.not_before_ms - indicated_ms > SLEWED_MS {
             self.add_offset(self.not_before_ms, date);
         }
@@ -212,6 +223,11 @@ mod tests {
             assert_eq!(calendar.time_ms(day(date)), time * DAY);
         }
         assert_eq!(calendar.time_ms(day(150)), 140 * DAY, "a skipped date");
+        assert_eq!(
+            calendar.time_ms(day(120)),
+            120 * DAY,
+            "it was not always skipped"
+        );
         for flap in 0..100 {
             calendar.correct(150 * DAY + flap, day(300 + flap));
         }
@@ -241,7 +257,17 @@ mod tests {
         for (own, today, expected) in [(0, 105, 135), (500, 105, 500), (0, 50, 131)] {
             let mut calendar = Calendar::default();
             calendar.correct(130 * DAY, day(100));
-            calendar.continue_at(131 * DAY, own * DAY, day(today));
+            calendar.confirm();
+            calendar.continue_at(
+                131 * DAY,
+                own * DAY,
+                day(today),
+                (own > 0).then(|| day(today)),
+            );
+            assert_eq!(
+                calendar.unconfirmed_jump(expected * DAY).is_some(),
+                own == 0
+            );
             assert_eq!(calendar.not_before_ms, expected * DAY);
             assert_eq!(calendar.date(expected * DAY), day(today));
         }

@@ -60,6 +60,29 @@ pub(crate) async fn check(cluster: &Cluster) -> ClockResult {
     let role =
         json!({ "allow_any_name": true, "key_type": "ed25519", "ttl": "1h", "no_store": true });
     course.write("pki/roles/dated", role).await?;
+    let non_voters: Vec<u64> = cluster.setup.layout.non_voter_ids().collect();
+    if course
+        .nodes
+        .iter()
+        .copied()
+        .eq(1..=cluster.setup.layout.nodes())
+        && cluster.setup.layout.voters == 1
+        && course.rng.percent(50)
+    {
+        // No majority of the members is left, but a quorum is.
+        if cluster.handle(1).is_some_and(|node| {
+            node.core
+                .barrier()
+                .replica()
+                .status()
+                .members
+                .iter()
+                .all(|member| member.voter == (member.id.0 == 1))
+        }) {
+            non_voters.into_iter().for_each(|id| cluster.retire(id));
+            course.nodes = vec![1];
+        }
+    }
     for _ in 0..2 {
         Box::pin(course.round()).await?;
     }
@@ -79,6 +102,8 @@ impl ClockCourse<'_> {
         ];
         let (count, name) = rng.pick(&counts).unwrap_or(counts[0]);
         wrong.truncate(count);
+        // With a node out of service, one clock can be as many as the right ones.
+        let is_most = 2 * count >= self.nodes.len();
         let size_s = rng.pick(&[4, 30, 7_200, 40 * 86_400]).unwrap_or(4);
         let by_ms = size_s * if rng.percent(50) { 1000 } else { -1000 };
         let [stops, stops_again] = [(); 2].map(|()| rng.percent(40));
@@ -92,9 +117,7 @@ impl ClockCourse<'_> {
         let mut operator = Operator::new(cluster.clone());
         for phase in 0..3 {
             if phase == 1 {
-                // With a node out of service, one clock can be as many as the right ones.
-                self.right_from
-                    .take_if(|_| count > 1 || self.nodes.len() < all);
+                self.right_from.take_if(|_| is_most);
                 self.step(&wrong, by_ms, stops, !stays_sealed).await?;
             } else if phase == 2 {
                 let delay = COMPARISON_TIME * u32::from(count < all);
@@ -118,9 +141,8 @@ impl ClockCourse<'_> {
             }
         }
         self.await_dates().await?;
-        let looks_like_shutdown = (count > 1 || self.nodes.len() < all)
-            && !stays_sealed
-            && if by_ms > 0 { stops } else { stops_again };
+        let looks_like_shutdown =
+            is_most && !stays_sealed && if by_ms > 0 { stops } else { stops_again };
         if restore.is_none() && !looks_like_shutdown && self.is_valid(&lasting).await == Some(false)
         {
             return Err(("early-expiry", "a token of one hour has expired".to_owned()));

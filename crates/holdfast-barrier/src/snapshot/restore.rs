@@ -441,7 +441,7 @@ impl Barrier {
         self.environment().fill(&mut salt);
         let (restored, writes) = {
             let view = self.replica().view()?;
-            let calendar = self.continue_calendar(&*view, &snapshot.header)?;
+            let calendar = self.continue_calendar(&*view, &snapshot.header, mark)?;
             let earliest_ms = if calendar.is_some() {
                 snapshot.header.time_ms
             } else {
@@ -494,6 +494,7 @@ impl Barrier {
         &self,
         view: &dyn View,
         header: &SnapshotHeader,
+        mark: &Mark,
     ) -> Result<Option<Write>, StorageFault> {
         if !FormatGate::CALENDAR.is_open_at(view.format()?) {
             return Ok(None);
@@ -504,7 +505,12 @@ impl Barrier {
             .wall_clock()
             .map_or(own.date(now_ms), |wall| wall.trusted);
         let mut calendar = header.calendar.clone();
-        calendar.continue_at(header.time_ms, now_ms, date);
+        calendar.continue_at(
+            header.time_ms,
+            now_ms,
+            date,
+            (mark.cluster == Some(header.cluster)).then(|| own.date(now_ms)),
+        );
         calendar.keep_jump_of(&own, now_ms);
         let replaces = view.written_at(&SystemKey::Calendar.to_bytes())?;
         Ok(Some(put(SystemKey::Calendar, replaces, calendar.encode())))

@@ -86,8 +86,8 @@ const SOON: Duration = Duration::from_secs(1);
 /// The date of a request, in milliseconds since the Unix epoch. All its evaluations get the same, because certificates,
 /// revocation lists and OCSP responses contain it, and a lookup may sign them.
 fn request_ms(ctx: &mut Context<'_>) -> Result<u64, Refusal> {
-    let date = ctx.txn.checked_date(ctx.stamp_ms())?;
-    Ok(*ctx.once("time", |_| date.unix_ms()))
+    let stamp_ms = *ctx.once("time", |txn| txn.stamp_ms());
+    Ok(ctx.txn.checked_date(stamp_ms)?.unix_ms())
 }
 
 /// The date of a revocation, which is recorded also while the date is unknown.

@@ -75,6 +75,7 @@ struct LaneTable<L> {
 #[derive(Default)]
 struct UsedWeight {
     total: usize,
+    preferred: usize,
     by_share: BTreeMap<QueueShare, usize>,
 }
 
@@ -83,13 +84,30 @@ impl UsedWeight {
         self.by_share.get(&share).copied().unwrap_or(0)
     }
 
+    fn is_within(&self, capacity: usize, share: QueueShare) -> bool {
+        // Preferred shares fill their own part of the reserve first.
+        let apart = if share.is_preferred() {
+            0
+        } else {
+            self.preferred.min(capacity.div_ceil(4))
+        };
+        fits(
+            capacity,
+            self.total - apart,
+            self.of(share),
+            share.is_preferred(),
+        )
+    }
+
     fn add(&mut self, share: QueueShare, weight: usize) {
         self.total += weight;
+        self.preferred += weight * usize::from(share.is_preferred());
         *self.by_share.entry(share).or_default() += weight;
     }
 
     fn subtract(&mut self, share: QueueShare, weight: usize) {
         self.total -= weight;
+        self.preferred -= weight * usize::from(share.is_preferred());
         match self.of(share) - weight {
             0 => self.by_share.remove(&share),
             left => self.by_share.insert(share, left),
@@ -236,14 +254,7 @@ impl<L> LaneTable<L> {
     fn make_room(&mut self, grown: QueueShare) -> bool {
         while self.used.total > self.capacity {
             let used = &self.used;
-            let is_within = |share: QueueShare| {
-                fits(
-                    self.capacity,
-                    used.total,
-                    used.of(share),
-                    share.is_preferred(),
-                )
-            };
+            let is_within = |share| used.is_within(self.capacity, share);
             let largest = self
                 .lanes
                 .values_mut()
@@ -546,6 +557,23 @@ mod tests {
             ]
             .map(hang),
             [32, 16, 8]
+        );
+    }
+
+    #[test]
+    fn all_shares_of_one_tenant_leave_seats_to_another() {
+        let (queue, noisy) = (FairQueue::<char>::new(256), Tenant::at("a"));
+        let shares = [
+            QueueShare::General,
+            QueueShare::Revocation,
+            QueueShare::Computation,
+        ];
+        let _seats = shares
+            .map(|share| std::iter::from_fn(|| queue.seat(share(noisy), 1)).collect::<Vec<_>>());
+        assert!(
+            queue
+                .seat(QueueShare::General(Tenant::at("b")), 16)
+                .is_some()
         );
     }
 

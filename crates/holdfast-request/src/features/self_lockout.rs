@@ -6,9 +6,9 @@
 use crate::base::request::{Request, authenticate, authenticate_token};
 use crate::cluster::own_state::OwnState;
 use crate::cluster::settings::{self, ClusterSettings};
-use holdfast_access::{Capability, acl_of_caller};
+use holdfast_access::{Capability, TokenRecord, acl_of_caller};
 use holdfast_barrier::Txn;
-use holdfast_contract::{Call, Operation, Refusal, SysContext, mounts};
+use holdfast_contract::{Call, Guard, Operation, Refusal, SysContext, mounts};
 use holdfast_types::CanonPath;
 use std::net::IpAddr;
 
@@ -23,26 +23,31 @@ pub(crate) fn check(
     own: &OwnState,
     request: &Request,
     call: &Call,
+    token: Option<&TokenRecord>,
+    guard: Guard,
 ) -> Result<(), Refusal> {
     let path = call.path.as_str().trim_end_matches('/');
     let is_system = ctx.mount.id == mounts::SYSTEM;
     if !(is_system || ctx.mount.id == mounts::IDENTITY) || !ctx.txn.has_writes() {
         return Ok(());
     }
+    // Authenticating again would take another use of the token.
+    let may_repeat =
+        token.is_some_and(|token| token.num_uses == 0 && token.is_valid_at(ctx.now_ms()));
     let why = if is_system && path == "cluster/settings" {
         if call.fields.boolean("allow_lockout") == Some(true) {
             return Ok(());
         }
-        by_settings(ctx.txn, own, request)?
+        by_settings(ctx.txn, own, request, may_repeat)?
             .map(|why| format!("{why}. To change it anyway, set allow_lockout"))
-    } else if ctx.caller.is_some()
+    } else if may_repeat
         && request
             .client
             .headers
             .contains_key("x-holdfast-refuse-lockout")
         && (!is_system || path.starts_with("polic") || path.starts_with("auth/"))
     {
-        by_rights(ctx, request, path)?.map(str::to_owned)
+        by_rights(ctx, request, path, guard)?.map(str::to_owned)
     } else {
         None
     };
@@ -57,6 +62,7 @@ fn by_settings(
     txn: &mut Txn,
     own: &OwnState,
     request: &Request,
+    may_repeat: bool,
 ) -> Result<Option<String>, Refusal> {
     let report = own.report.lock().clone();
     let new = settings::current(txn)?.settings.over(report.of_file);
@@ -87,7 +93,7 @@ fn by_settings(
         .as_ref()
         .and_then(|trial| trial.downcast_ref::<ProxyTrial>());
     let address = match trial.map(|trial| trial.0(&new)) {
-        Some(Ok(address)) if Some(address) != request.client.ip() => address,
+        Some(Ok(address)) if may_repeat && Some(address) != request.client.ip() => address,
         other => return Ok(other.and_then(Result::err)),
     };
     match authenticate_token(
@@ -106,6 +112,7 @@ fn by_rights(
     ctx: &mut SysContext<'_>,
     request: &Request,
     path: &str,
+    guard: Guard,
 ) -> Result<Option<&'static str>, Refusal> {
     let acl = match authenticate(ctx.txn, request)
         .and_then(|caller| acl_of_caller(ctx.txn, &caller, ctx.namespace_path))
@@ -120,6 +127,7 @@ fn by_rights(
         Operation::Patch => &[Capability::Patch],
         _ => &[Capability::Create, Capability::Update],
     };
-    let is_allowed = any.iter().any(|capability| acl.allows(&path, *capability));
+    let is_allowed = any.iter().any(|capability| acl.allows(&path, *capability))
+        && (guard != Guard::Sudo || acl.has_sudo(path.as_str()));
     Ok((!is_allowed).then_some("your policies would no longer allow this request"))
 }

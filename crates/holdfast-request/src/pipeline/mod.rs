@@ -140,11 +140,15 @@ enum Retry {
 
 impl Core {
     /// Processes a request.
-    pub fn handle(&self, incoming: Incoming) -> impl Future<Output = Answer> {
+    pub fn handle(&self, mut incoming: Incoming) -> impl Future<Output = Answer> {
         // Log messages of the request have its id, as the audit records do. A span of this level exists at every log level.
         let logged = tracing::error_span!("request", id = incoming.request_id);
         let traced = logged.in_scope(|| self.trace(&incoming));
-        let answer = self.handle_traced(incoming).instrument(traced);
+        // Here, or the future would have room for both forms of the request.
+        let request_id = std::mem::take(&mut incoming.request_id);
+        let answer = self
+            .handle_traced(request_id, Request::from(incoming))
+            .instrument(traced);
         answer.instrument(logged)
     }
 
@@ -165,10 +169,8 @@ impl Core {
         span
     }
 
-    async fn handle_traced(&self, mut incoming: Incoming) -> Answer {
+    async fn handle_traced(&self, request_id: String, request: Request) -> Answer {
         let started = Instant::now();
-        let request_id = std::mem::take(&mut incoming.request_id);
-        let request = Request::from(incoming);
         let mut state = State {
             attempts: first_attempt(&request),
             unseal: None,

@@ -73,7 +73,14 @@ pub(super) fn after_handler(
     mut reply: Reply,
 ) -> Result<Evaluated, Refusal> {
     let request = seen.request;
-    self_lockout::check(ctx, &core.own_state, request, call)?;
+    self_lockout::check(
+        ctx,
+        &core.own_state,
+        request,
+        call,
+        seen.token.as_deref(),
+        route.guard,
+    )?;
     if reply.again {
         migration::check_steps(ctx, route)?;
     }

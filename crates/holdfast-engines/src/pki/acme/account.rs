@@ -339,7 +339,13 @@ pub(in crate::pki) fn tidy_accounts(
     let now_ms = ctx.now_ms();
     let mut deleted = 0;
     for (id, account) in &accounts {
-        if account.used_ms.saturating_add(keep_s * 1000) < now_ms {
+        // A start with a wrong clock ages it in cluster time only.
+        let by_date = ctx
+            .txn
+            .date(now_ms)
+            .unix_ms()
+            .saturating_sub(ctx.txn.date(account.used_ms).unix_ms());
+        if now_ms.saturating_sub(account.used_ms).min(by_date) > keep_s * 1000 {
             limits::delete_account(ctx, id)?;
             deleted += 1;
         }

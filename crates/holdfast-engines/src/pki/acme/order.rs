@@ -518,6 +518,14 @@ pub(in crate::pki) fn maintain(ctx: &mut Context<'_>) -> Result<bool, Refusal> {
         ctx.txn
             .read_below::<Order>(&below, &mut sweep.cursor, STEP, ScanGuard::Repeated)?;
     for (id, order) in orders.iter().filter(|(_, order)| order.expires_ms < now_ms) {
+        // After a start with a wrong clock, its account may still need to revoke the certificate.
+        if !order.serial.is_empty()
+            && CERTIFICATES
+                .load(ctx, &order.serial)?
+                .is_some_and(|it| it.not_after_s > ctx.txn.date(now_ms).unix_s())
+        {
+            continue;
+        }
         ctx.txn.delete(&below.clone().with(id))?;
         if !order.serial.is_empty() {
             let issued = records(ctx, "issued").with(&order.serial);
