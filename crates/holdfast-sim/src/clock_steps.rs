@@ -8,7 +8,9 @@
 use crate::cluster::Cluster;
 use crate::host::EPOCH_MS;
 use crate::operator::Operator;
-use holdfast_workload::{Exchange, Nodes as _, Request, Response, Rng, Secret, Verb, insist};
+use holdfast_workload::{
+    Exchange, Nodes as _, Recorder, Request, Response, Rng, Secret, Verb, insist,
+};
 use serde_json::{Value as Json, json};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -50,6 +52,9 @@ struct ClockCourse<'a> {
 }
 
 pub(crate) async fn check(cluster: &Cluster) -> ClockResult {
+    // The history has ended, and its recorder lets nobody unseal.
+    let cluster = &mut cluster.clone();
+    cluster.recorder = Recorder::new(usize::MAX);
     let mut course = ClockCourse {
         cluster,
         rng: Rng::new(cluster.setup.seed, "clock steps"),
@@ -114,6 +119,7 @@ impl ClockCourse<'_> {
             .filter(|_| !stays_sealed && rng.percent(30));
         cluster.trace.event(&format!("CLOCKS {wrong:?} by {by_ms} ms; stops: {stops}, {stops_again}; sealed: {stays_sealed}; restore: {restore:?}"));
         let lasting = self.new_token(3600).await?;
+        let restores = cluster.operator.restores().len();
         let mut operator = Operator::new(cluster.clone());
         for phase in 0..3 {
             if phase == 1 {
@@ -124,11 +130,7 @@ impl ClockCourse<'_> {
                 self.right_from.get_or_insert(Instant::now() + delay);
                 self.step(&wrong, 0, stops_again, true).await?;
             }
-            let until = Instant::now()
-                + Duration::from_millis(self.rng.number(1..[2_000, 16_000, 14_000][phase]));
-            while Instant::now() < until {
-                self.probe().await?;
-            }
+            self.probe_for([2_000, 16_000, 14_000][phase]).await?;
             if restore.is_some_and(|(saved_in, _)| saved_in == phase) {
                 // Without a snapshot, nothing is restored.
                 drop(operator.save().await);
@@ -137,14 +139,16 @@ impl ClockCourse<'_> {
                 let restored =
                     tokio::time::timeout(RECOVERY_TIME, Box::pin(operator.restore())).await;
                 restored.map_err(|why| ("dates", format!("the restore does not end: {why}")))?;
-                cluster.operator.count("step-with-restore");
             }
         }
         self.await_dates().await?;
+        let has_restored = cluster.operator.restores().len() > restores;
+        if has_restored {
+            cluster.operator.count("step-with-restore");
+        }
         let looks_like_shutdown =
             is_most && !stays_sealed && if by_ms > 0 { stops } else { stops_again };
-        if restore.is_none() && !looks_like_shutdown && self.is_valid(&lasting).await == Some(false)
-        {
+        if !has_restored && !looks_like_shutdown && self.is_valid(&lasting).await == Some(false) {
             return Err(("early-expiry", "a token of one hour has expired".to_owned()));
         }
         cluster.operator.count(name);
@@ -289,6 +293,14 @@ impl ClockCourse<'_> {
             ));
         }
         Ok(true)
+    }
+
+    async fn probe_for(&mut self, longest_ms: u64) -> ClockResult {
+        let until = Instant::now() + Duration::from_millis(self.rng.number(1..longest_ms));
+        while Instant::now() < until {
+            self.probe().await?;
+        }
+        Ok(())
     }
 
     async fn probe(&mut self) -> ClockResult {

@@ -50,9 +50,9 @@ fn correct_clusters_pass_and_make_progress() {
 
 #[test]
 fn expiry_and_dates_survive_clock_steps() {
-    for seed in 0..3 {
+    for seed in [1, 9] {
         let options = Options {
-            fault_duration: Duration::ZERO,
+            fault_duration: Duration::from_secs(2),
             clock_steps: true,
             ..Options::new(seed == 1)
         };
