@@ -83,10 +83,8 @@ pub use pages::Depth;
 pub use peers::RELAYED;
 pub use probe::{ProbeStep, Probed};
 pub use recovery::Approved;
-pub use rekey::{
-    RekeyError, ShareBackup, Shown, Verification, create_next_shares, discard_next_shares,
-    show_share,
-};
+pub use rekey::{RekeyError, ShareBackup, Shown, Verification};
+pub use rekey::{create_next_shares, discard_next_shares, show_share};
 pub use restored::{RestoreId, Restored};
 pub use rotate_records::Reencrypted;
 pub use scan_guard::ScanGuard;

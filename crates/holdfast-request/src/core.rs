@@ -104,7 +104,7 @@ impl Core {
 
     /// Whose turn a request takes. It reads no state.
     #[must_use]
-    pub fn tenant_of(&self, incoming: &Incoming) -> crate::Tenant {
+    pub fn tenant_of(&self, incoming: &Incoming) -> crate::base::tenants::Tenant {
         self.base.tenants.of(incoming)
     }
 
