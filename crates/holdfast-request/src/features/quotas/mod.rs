@@ -43,7 +43,8 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of challenges, encrypted requests and proofs of key holders from one source in five seconds.
 const KEY_HOLDER_REQUESTS_MAX: u64 = 200;
 /// Paths without a limit.
-const UNLIMITED: [&str; 10] = [
+const UNLIMITED: [&str; 11] = [
+    "sys/ceremonies",
     "sys/generate-root",
     "sys/health",
     "sys/seal-status",

@@ -79,6 +79,8 @@ async fn global_limit_never_affects_unseal_and_health() {
     for path in ["sys/health", "sys/seal-status", "sys/leader"] {
         cluster.node.data("", path).await;
     }
+    // Named key holders read this before they generate a root token.
+    cluster.node.data("", "sys/ceremonies").await;
     let key = json!({ "key": cluster.share });
     cluster.node.post("", "sys/unseal", key).await;
     let exempt = json!({ "rate_limit_exempt_paths": ["kv/a"] });
