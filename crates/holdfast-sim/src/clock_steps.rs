@@ -49,6 +49,8 @@ struct ClockCourse<'a> {
     credentials: Vec<Expiring>,
     /// From when issued dates must be right; `None` while most clocks are wrong.
     right_from: Option<Instant>,
+    /// Since when all nodes are stopped or sealed, which is not running time.
+    stopped_since: Option<Instant>,
 }
 
 pub(crate) async fn check(cluster: &Cluster) -> ClockResult {
@@ -61,6 +63,7 @@ pub(crate) async fn check(cluster: &Cluster) -> ClockResult {
         nodes: cluster.active_nodes(),
         credentials: Vec::new(),
         right_from: Some(Instant::now()),
+        stopped_since: None,
     };
     let role =
         json!({ "allow_any_name": true, "key_type": "ed25519", "ttl": "1h", "no_store": true });
@@ -196,8 +199,11 @@ impl ClockCourse<'_> {
         }
         if stops {
             cluster.operator.count("step-while-stopped");
+            self.stopped_since.get_or_insert(began);
+        }
+        if let Some(since) = self.stopped_since.take_if(|_| unseals) {
             for credential in &mut self.credentials {
-                credential.ends += began.elapsed();
+                credential.ends += since.elapsed();
             }
         }
         Ok(())
@@ -259,7 +265,8 @@ impl ClockCourse<'_> {
             ),
         };
         let status = self.send(request).await?.status;
-        (status < 500).then_some(status == 200)
+        let lacks_root = status == 403 && credential.token.is_none();
+        (status < 500 && !lacks_root).then_some(status == 200)
     }
 
     async fn issues_date(&self, node: u64) -> ClockResult<bool> {
@@ -276,6 +283,13 @@ impl ClockCourse<'_> {
         let Exchange::Answered(response) = self.cluster.exchange(node, request).await else {
             return Ok(false);
         };
+        // A generated root token expires in what looks like a shutdown.
+        if response.status == 403
+            && let Err(why) =
+                Box::pin(Operator::new(self.cluster.clone()).create_root_token()).await
+        {
+            self.cluster.trace.event(&format!("no root token: {why}"));
+        }
         let Some(date_s) = response.data()["expiration"]
             .as_u64()
             .filter(|_| is_judged)

@@ -117,7 +117,7 @@ impl Operator {
     }
 
     /// The key holders create a root token, which clients then use.
-    pub(super) async fn create_root_token(&self) -> Result<(), String> {
+    pub(crate) async fn create_root_token(&self) -> Result<(), String> {
         let set = self.any_set()?;
         let started = self
             .start("sys/generate-root/attempt", &set, json!({}))
