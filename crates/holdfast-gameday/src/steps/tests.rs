@@ -93,10 +93,20 @@ async fn every_built_in_step_fails_in_its_bad_state() {
     let watch = stage.watch(plan, 2).await;
     let follower = *cluster.followers().await.iter().max().unwrap();
     cluster.node(follower).kill();
-    eventually("the loss to be noticed", async || {
-        !Members::find(&stage.client).await.unwrap().are_ready()
-    })
-    .await;
+    let lost = cluster.node(follower).api.clone();
+    for address in connection.addresses.iter().filter(|it| **it != lost) {
+        let token = Token::new(cluster.keys.root_token.clone());
+        let client = Client::builder()
+            .addr(address)
+            .token(token)
+            .build()
+            .unwrap();
+        eventually("the loss to be noticed", async || {
+            let members = Members::find(&client).await.unwrap();
+            !members.only(&[follower as u64])[0].healthy
+        })
+        .await;
+    }
     assert_step_fails("sealed-majority", 2, watch, REFUSED).await;
 }
 
