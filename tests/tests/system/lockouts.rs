@@ -2,7 +2,7 @@
 
 use crate::cluster_settings::{await_output, run};
 use crate::members::{Machine, initialize};
-use serde_json::{Value, json};
+use serde_json::json;
 
 #[tokio::test]
 async fn proxy_rules_need_confirmation_and_a_shell_undoes_them() {
@@ -66,10 +66,10 @@ async fn key_holders_replace_a_failed_audit_device() {
     let made = run(
         &one,
         &keys,
-        &format!("operator generate-root --json {}", keys.share),
+        &format!("operator generate-root {}", keys.share),
     );
-    let made: Value = serde_json::from_str(&made).expect(&made);
-    made["token"].as_str().unwrap().clone_into(&mut keys.root);
+    let token = made.lines().find_map(|it| it.strip_prefix("Root token: "));
+    token.expect(&made).clone_into(&mut keys.root);
     let root = one.http().with_token(&keys.root);
     root.get("sys/mounts").await.expect(503);
     one.http().get("sys/audit").await.expect(403);
