@@ -2,7 +2,9 @@
 //! once.
 
 use crate::chain::{CHAIN_BYTES, Checkpoint, Link, Signer};
+use crate::clock_steps::StepWatch;
 use crate::directories::Directories;
+use crate::lines::Stamp;
 use crate::log::Log;
 use crate::send;
 use crate::settings::{Endpoint, Entry, Target};
@@ -147,6 +149,7 @@ impl Device {
             since: 0,
             checkpoint_at: Instant::now(),
             stored_at: None,
+            clock: StepWatch::default(),
         };
         let (shared, waiting) = (Arc::clone(&load), writer.spool.clone());
         std::thread::Builder::new()
@@ -239,6 +242,7 @@ struct Writer {
     checkpoint_at: Instant,
     /// When a checkpoint was last passed on to the cluster.
     stored_at: Option<Instant>,
+    clock: StepWatch,
 }
 
 impl Writer {
@@ -352,6 +356,16 @@ impl Writer {
         }
         match &mut self.sink {
             Sink::File(log) => {
+                let next = Stamp {
+                    seq: self.last.seq + 1,
+                    time_ms: now_ms(),
+                };
+                if self.spool.is_none()
+                    && let Err(error) = self.clock.observe(&self.place.directory, &log.path, next)
+                {
+                    // The records matter more.
+                    tracing::error!(%error, "cannot note steps of the clock; audit searches may miss records");
+                }
                 let length = log.append(&lines)?;
                 if let Some(spool) = &self.spool {
                     spool.written(length);

@@ -95,6 +95,11 @@ impl Devices {
         Some(own.join(self.directories.place(entry, &given)))
     }
 
+    /// This node's audit directory.
+    pub(crate) fn directory(&self) -> Option<PathBuf> {
+        self.directories.own.clone()
+    }
+
     /// Limits searches.
     pub(crate) fn searches(&self) -> Arc<Semaphore> {
         Arc::clone(&self.searches)

@@ -16,6 +16,8 @@ mod auth;
 mod chain;
 mod checkpoints;
 #[cfg(unix)]
+mod clock_steps;
+#[cfg(unix)]
 mod device;
 #[cfg(unix)]
 mod devices;

@@ -3,6 +3,7 @@
 use serde::Deserialize;
 use std::fs::File;
 use std::io::{Error, ErrorKind, Result};
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -13,6 +14,8 @@ use time::format_description::well_known::Rfc3339;
 const BLOCK_BYTES: u64 = 256 * 1024;
 /// Maximum length in bytes of a line that an audit search reads. Every valid record is shorter.
 const LINE_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// Number of records on each side of a clock step that can have been queued during it, and so have either time.
+const QUEUED_RECORDS: u64 = if cfg!(test) { 10 } else { 10_000 };
 const COMPRESSED: [&str; 4] = [".gz", ".xz", ".zst", ".bz2"];
 
 /// An audit file.
@@ -65,45 +68,128 @@ pub(crate) fn parse_time(text: &str) -> Option<u64> {
     u64::try_from(time.unix_timestamp_nanos() / 1_000_000).ok()
 }
 
-/// The lines of a file, from a position backwards.
-pub(crate) struct Lines {
-    file: File,
-    /// Everything from here on was read.
-    at: u64,
+/// The number and the time of a record.
+#[derive(Clone, Copy)]
+pub(crate) struct Stamp {
+    pub(crate) seq: u64,
+    pub(crate) time_ms: u64,
+}
+
+impl Stamp {
+    fn of(line: &[u8]) -> Option<Self> {
+        #[derive(Deserialize)]
+        struct Members {
+            #[serde(default)]
+            seq: u64,
+            time: String,
+        }
+        let Members { seq, time } = serde_json::from_slice(line).ok()?;
+        Some(Self {
+            seq,
+            time_ms: parse_time(&time)?,
+        })
+    }
+}
+
+impl AuditFile {
+    /// Its last record, unless it is empty or compressed.
+    pub(crate) fn last(&self) -> Result<Option<Stamp>> {
+        if self.is_compressed {
+            return Ok(None);
+        }
+        let file = File::open(&self.path)?;
+        let block = Lines::new(&file, 0..file.metadata()?.len())
+            .before()?
+            .unwrap_or_default();
+        Ok(block.rsplit(|byte| *byte == b'\n').find_map(Stamp::of))
+    }
+}
+
+/// When the last record of a device was written; 0 if there is none.
+pub(crate) fn last_time_ms(path: &Path) -> Result<u64> {
+    for file in rotated(path)? {
+        match file.last()? {
+            Some(last) => return Ok(last.time_ms),
+            None if file.is_compressed => return Ok(file.modified_ms),
+            None => {}
+        }
+    }
+    Ok(0)
+}
+
+/// Whole lines of a file.
+pub(crate) struct Section {
+    pub(crate) bytes: Range<u64>,
+    /// Their times ascend.
+    pub(crate) is_ordered: bool,
+}
+
+/// Divides a file around the records at which the clock went back. Oldest first.
+pub(crate) fn sections(file: &File, steps: &[u64]) -> Result<Vec<Section>> {
+    let (mut at, length, mut all) = (0, file.metadata()?.len(), Vec::new());
+    for step in steps {
+        let start = bisect(file, at..length, |line| {
+            line.seq >= step.saturating_sub(QUEUED_RECORDS)
+        })?
+        .start;
+        let end = bisect(file, start..length, |line| {
+            line.seq > step.saturating_add(QUEUED_RECORDS)
+        })?
+        .end;
+        all.extend([(at..start, true), (start..end, false)]);
+        at = end;
+    }
+    all.push((at..length, true));
+    all.retain(|(bytes, _)| !bytes.is_empty());
+    Ok(all
+        .into_iter()
+        .map(|(bytes, is_ordered)| Section { bytes, is_ordered })
+        .collect())
+}
+
+/// Narrows whole lines to a few, such that `is_later` holds for all lines after them, and for none before.
+pub(crate) fn bisect(
+    file: &File,
+    mut bytes: Range<u64>,
+    is_later: impl Fn(Stamp) -> bool,
+) -> Result<Range<u64>> {
+    while bytes.end - bytes.start > BLOCK_BYTES {
+        match line_after(file, bytes.start.midpoint(bytes.end), bytes.end)? {
+            Some((start, line)) if is_later(line) => bytes.end = start,
+            Some((start, _)) => bytes.start = start,
+            None => break,
+        }
+    }
+    Ok(bytes)
+}
+
+/// Lines of a file, from the last one backwards.
+pub(crate) struct Lines<'a> {
+    file: &'a File,
+    unread: Range<u64>,
     /// The beginning of what was read, which continues a line from before it.
     rest: Vec<u8>,
 }
 
-impl Lines {
-    /// Begins after the last line that is not newer than `until_ms`, or somewhat later.
-    pub(crate) fn until(path: &Path, until_ms: u64) -> Result<Self> {
-        let file = File::open(path)?;
-        let (mut low, mut high) = (0, file.metadata()?.len());
-        while high - low > BLOCK_BYTES {
-            let middle = low.midpoint(high);
-            match line_after(&file, middle, high)? {
-                Some((start, time_ms)) if time_ms > until_ms => high = start,
-                Some((start, _)) => low = start,
-                None => break,
-            }
-        }
-        Ok(Self {
+impl<'a> Lines<'a> {
+    pub(crate) const fn new(file: &'a File, unread: Range<u64>) -> Self {
+        Self {
             file,
-            at: high,
+            unread,
             rest: Vec::new(),
-        })
+        }
     }
 
     /// The next complete lines before those that were read, oldest first. At the end of the file, the last one may be incomplete.
     pub(crate) fn before(&mut self) -> Result<Option<Vec<u8>>> {
-        while self.at > 0 {
-            let length = self.at.min(BLOCK_BYTES);
-            self.at -= length;
-            let mut block = read(&self.file, self.at, length)?;
+        while !self.unread.is_empty() {
+            let length = (self.unread.end - self.unread.start).min(BLOCK_BYTES);
+            self.unread.end -= length;
+            let mut block = read(self.file, self.unread.end, length)?;
             let end = block.iter().position(|byte| *byte == b'\n');
             block.append(&mut self.rest);
             let start = match end {
-                _ if self.at == 0 => 0,
+                _ if self.unread.is_empty() => 0,
                 Some(end) => end + 1,
                 None => block.len(),
             };
@@ -126,21 +212,16 @@ fn read(file: &File, at: u64, length: u64) -> Result<Vec<u8>> {
     Ok(block)
 }
 
-/// Position and time of the first record that begins after `at`. `None` if there is none soon.
-fn line_after(file: &File, at: u64, end: u64) -> Result<Option<(u64, u64)>> {
-    #[derive(Deserialize)]
-    struct Stamp {
-        time: String,
-    }
+/// Position and stamp of the first record that begins after `at`. `None` if there is none soon.
+fn line_after(file: &File, at: u64, end: u64) -> Result<Option<(u64, Stamp)>> {
     let block = read(file, at, (end - at).min(BLOCK_BYTES))?;
     let mut start = at;
     for (number, line) in block.split_inclusive(|byte| *byte == b'\n').enumerate() {
         // The first line began earlier.
         if number > 0
-            && let Ok(stamp) = serde_json::from_slice::<Stamp>(line)
-            && let Some(time_ms) = parse_time(&stamp.time)
+            && let Some(stamp) = Stamp::of(line)
         {
-            return Ok(Some((start, time_ms)));
+            return Ok(Some((start, stamp)));
         }
         start += line.len() as u64;
     }
@@ -169,7 +250,10 @@ mod tests {
         let all: Vec<String> = (1..=1_500).map(line).collect();
         std::fs::write(&path, all.concat()).unwrap();
         for until in [0, 1, 6, 7, 750, 1_499, 2_000] {
-            let mut lines = Lines::until(&path, until * 1_000).unwrap();
+            let file = File::open(&path).unwrap();
+            let whole = 0..file.metadata().unwrap().len();
+            let around = bisect(&file, whole, |line| line.time_ms > until * 1_000).unwrap();
+            let mut lines = Lines::new(&file, 0..around.end);
             let mut found = Vec::new();
             while let Some(mut block) = lines.before().unwrap() {
                 assert!(block.ends_with(b"\n"));

@@ -3,15 +3,18 @@
 //! The result says who sent which request and how it ended. It has none of the values, not even their hashes. If matching
 //! records can be missing, [`Found::stopped_ms`] or [`Found::gaps`] says so.
 
+use crate::clock_steps::{DISORDER_MS, steps_since};
 use crate::device::now_ms;
 use crate::devices::Devices;
-use crate::lines::{Lines, parse_time, rotated};
+use crate::lines::{Lines, Section, bisect, parse_time, rotated, sections};
 use crate::settings::Entry;
 use holdfast_types::{Date, rfc3339};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
-use std::path::PathBuf;
+use std::fs::File;
+use std::path::Path;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
@@ -25,8 +28,6 @@ const READ_BYTES_MAX: u64 = 256 * 1024 * 1024;
 const SEARCH_TIME: Duration = Duration::from_secs(3);
 /// Maximum number of concurrent audit searches per node. Each uses one core.
 pub(crate) const AT_ONCE_MAX: usize = 2;
-/// Records are written in the order of their times, except for those of about the same time.
-const DISORDER_MS: u64 = 1_000;
 /// A request without a response for this long was interrupted. Others are found when they are answered.
 const INTERRUPTED_MS: u64 = 60_000;
 
@@ -116,12 +117,13 @@ impl Devices {
     ) -> Result<Found, SearchError> {
         let permit = self.searches().try_acquire_owned();
         let permit = permit.map_err(|_| SearchError::Busy)?;
-        let path = self.file(device);
-        let path = path.ok_or_else(|| SearchError::Io("no file device".to_owned()))?;
+        let paths = self.directory().zip(self.file(device));
+        let (directory, path) =
+            paths.ok_or_else(|| SearchError::Io("no file device".to_owned()))?;
         let (done, found) = oneshot::channel();
         let run = move || {
             let found = match path.try_exists().unwrap_or(true) || has_records {
-                true => Search::new(query).run(path),
+                true => Search::new(query).run(&directory, &path),
                 false => Ok(Found::default()),
             };
             drop(permit);
@@ -220,8 +222,14 @@ struct Search {
     answered: HashSet<String>,
     /// The current time, or the end of the time range if that is earlier.
     now_ms: u64,
-    /// Time and number of the last line that was read.
+    /// Time and number of the last line that was read, unless lines were skipped since.
     oldest: Option<(u64, u64)>,
+    /// That line is too old for the result.
+    is_over: bool,
+    /// The earliest time of the lines that were read.
+    earliest_ms: u64,
+    started: Instant,
+    bytes: u64,
     lines: u64,
     damaged: u64,
     /// Lines that are missing between others.
@@ -238,37 +246,51 @@ impl Search {
             is_full: false,
             answered: HashSet::new(),
             oldest: None,
+            is_over: false,
+            earliest_ms: u64::MAX,
+            started: Instant::now(),
+            bytes: 0,
             lines: 0,
             damaged: 0,
             missing: 0,
         }
     }
 
-    /// Reads the current file, then the rotated ones.
-    fn run(mut self, path: PathBuf) -> std::io::Result<Found> {
-        let (start, mut read, mut gaps) = (Instant::now(), 0, Vec::new());
-        let files = rotated(&path)?;
+    /// Reads the file at `path`, then the rotated ones. `directory` has the notes of clock steps.
+    fn run(mut self, directory: &Path, path: &Path) -> std::io::Result<Found> {
+        let (mut files, mut gaps) = (rotated(path)?, Vec::new());
         if files.is_empty() {
             gaps.push("this node has no audit file".to_owned());
         }
-        let mut is_over = false;
+        let steps = steps_since(directory, self.query.since_ms).unwrap_or_else(|why| {
+            gaps.push(format!("the steps of this node's clock are unknown: {why}"));
+            Vec::new()
+        });
+        if !steps.is_empty() {
+            // An unreadable file fails the search when it is opened again.
+            files.sort_by_cached_key(|file| {
+                (
+                    file.path != path,
+                    Reverse(file.last().ok().flatten().map(|last| last.seq)),
+                )
+            });
+        }
         for file in files {
-            // Times of files are less exact than those of records.
-            is_over |= file.modified_ms.saturating_add(DISORDER_MS) < self.query.since_ms;
-            if is_over {
-                break;
+            // Times of files are less exact than those of records, and can be from the clock of a file server.
+            let last_ms = file.last().ok().flatten().map_or(0, |last| last.time_ms);
+            let is_old =
+                file.modified_ms.max(last_ms).saturating_add(DISORDER_MS) < self.query.since_ms;
+            if steps.is_empty() && (self.is_over || is_old) {
+                return Ok(self.finish(gaps, false));
             }
             if file.is_compressed {
                 gaps.push(format!("{} is compressed and was not searched", file.name));
                 continue;
             }
-            let until_ms = self.query.until_ms.saturating_add(DISORDER_MS);
-            let mut lines = Lines::until(&file.path, until_ms)?;
-            while !is_over && let Some(block) = lines.before()? {
-                read += block.len() as u64;
-                is_over = self.read(&block);
-                if !is_over && (read >= READ_BYTES_MAX || start.elapsed() > SEARCH_TIME) {
-                    let megabytes = read / 1_000_000;
+            let file = File::open(&file.path)?;
+            for section in sections(&file, &steps)?.into_iter().rev() {
+                if !self.read_section(&file, section)? {
+                    let megabytes = self.bytes / 1_000_000;
                     gaps.push(format!("the search stopped after {megabytes} MB"));
                     return Ok(self.finish(gaps, true));
                 }
@@ -276,7 +298,7 @@ impl Search {
         }
         if let Some((time_ms, seq)) = self.oldest
             && seq > 1
-            && !is_over
+            && !self.is_over
         {
             let time = rfc3339(Date::from_unix_ms(time_ms));
             gaps.push(format!("this node has no records from before {time}"));
@@ -284,14 +306,43 @@ impl Search {
         Ok(self.finish(gaps, false))
     }
 
-    /// Examines lines. Returns true if no older line can be part of the result.
-    fn read(&mut self, block: &[u8]) -> bool {
+    /// Examines the lines that can be part of the result. Returns false if a limit ends the search.
+    fn read_section(
+        &mut self,
+        file: &File,
+        Section {
+            mut bytes,
+            is_ordered,
+        }: Section,
+    ) -> std::io::Result<bool> {
+        if is_ordered {
+            let until_ms = self.query.until_ms.saturating_add(DISORDER_MS);
+            let end = bisect(file, bytes.clone(), |line| line.time_ms > until_ms)?.end;
+            self.oldest.take_if(|_| end < bytes.end);
+            bytes.end = end;
+        }
+        let mut lines = Lines::new(file, bytes);
+        while let Some(block) = lines.before()? {
+            self.bytes += block.len() as u64;
+            if self.read(&block, is_ordered) {
+                self.oldest = None;
+                break;
+            }
+            if self.bytes >= READ_BYTES_MAX || self.started.elapsed() > SEARCH_TIME {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Examines lines. Returns true if no earlier line of their section can be part of the result.
+    fn read(&mut self, block: &[u8], is_ordered: bool) -> bool {
         // The last line may still be incomplete.
         let lines = block.split_inclusive(|byte| *byte == b'\n');
         for line in lines.rev().filter(|line| line.ends_with(b"\n")) {
             let line = serde_json::from_slice::<Line>(line).ok();
             let timed = line.and_then(|line| Some((parse_time(&line.time)?, line)));
-            let Some((time_ms, line)) = timed else {
+            let Some((time_ms, mut line)) = timed else {
                 self.damaged += 1;
                 continue;
             };
@@ -299,20 +350,22 @@ impl Search {
                 let missing = next.saturating_sub(line.seq).saturating_sub(1);
                 self.missing = self.missing.saturating_add(missing);
             }
+            self.earliest_ms = self.earliest_ms.min(time_ms);
+            let line = line.holdfast.take().map_or(line, |record| *record);
+            // The record of a read is written together with its response, which can be much later.
+            let is_punctual = line.kind != "request";
             self.examine(time_ms, line);
             let kept = self.events.first_key_value().filter(|_| self.is_full);
             let oldest_ms = kept.map_or(self.query.since_ms, |((time_ms, _), _)| *time_ms);
-            if time_ms + DISORDER_MS < oldest_ms {
+            self.is_over = time_ms + DISORDER_MS < oldest_ms;
+            if self.is_over && is_ordered && is_punctual {
                 return true;
             }
         }
         false
     }
 
-    fn examine(&mut self, time_ms: u64, mut line: Line) {
-        if let Some(record) = line.holdfast.take() {
-            line = *record;
-        }
+    fn examine(&mut self, time_ms: u64, line: Line) {
         let Some(request) = line.request.filter(|_| line.kind != "checkpoint") else {
             return;
         };
@@ -359,8 +412,7 @@ impl Search {
 
     /// `is_cut`: not all lines in the time range were read.
     fn finish(self, mut gaps: Vec<String>, is_cut: bool) -> Found {
-        let read_ms = self.oldest.filter(|_| is_cut);
-        let read_ms = read_ms.map(|(time_ms, _)| time_ms + DISORDER_MS);
+        let read_ms = self.earliest_ms.checked_add(DISORDER_MS).filter(|_| is_cut);
         let first = self.events.first_key_value();
         let kept_ms = first
             .filter(|_| self.is_full)
@@ -412,7 +464,11 @@ impl Event {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::clock_steps::StepWatch;
+    use crate::lines::Stamp;
     use serde_json::json;
+    use std::io::Write as _;
+    use std::time::UNIX_EPOCH;
 
     fn query() -> Query {
         Query {
@@ -450,7 +506,7 @@ mod tests {
         std::fs::write(&path, text).unwrap();
         let mut query = query();
         change(&mut query);
-        Search::new(query).run(path).unwrap()
+        Search::new(query).run(dir.path(), &path).unwrap()
     }
 
     fn ids(found: &Found) -> Vec<&str> {
@@ -530,6 +586,86 @@ mod tests {
         assert_eq!(damaged.gaps, ["1 lines are damaged"]);
         let removed = search(&text.replace(&pair(7), ""), |query| query.since_ms = 5_000);
         assert_eq!(removed.gaps, ["2 records are missing"]);
+    }
+
+    #[test]
+    fn file_that_seems_older_than_its_records_is_searched() {
+        let found = search(&pair(9_000_000_000), |query| {
+            query.since_ms = 8_000_000_000_000
+        });
+        assert_eq!(found.events.len(), 1);
+    }
+
+    #[test]
+    fn slow_read_does_not_end_the_search() {
+        let mut slow = record("request", 9);
+        slow["time"] = record("request", 1)["time"].take();
+        let text = format!("{}{slow}\n{}\n", pair(8), record("response", 9));
+        assert_eq!(
+            ids(&search(&text, |query| query.since_ms = 5_000)),
+            ["r9", "r8"]
+        );
+    }
+
+    #[test]
+    fn records_are_found_on_all_sides_of_clock_steps() {
+        // The clock is right, behind, right, ahead and right again.
+        let runs = [
+            5_000..6_500,
+            100..1_600,
+            6_500..6_510,
+            90_000..91_500,
+            6_400..9_000,
+        ];
+        let seconds: Vec<u64> = runs.into_iter().flatten().collect();
+        for per_file in [10_000, 1_500, 2_000] {
+            let dir = tempfile::tempdir().unwrap();
+            let (path, mut seq) = (dir.path().join("audit.log"), 0);
+            for (number, part) in seconds.chunks(per_file).enumerate() {
+                if number > 0 {
+                    std::fs::rename(&path, dir.path().join(format!("audit.log.{number}"))).unwrap();
+                }
+                // The node restarts with each file.
+                let (mut file, mut watch) = (File::create(&path).unwrap(), StepWatch::default());
+                for second in part {
+                    seq += 1;
+                    watch
+                        .observe(
+                            dir.path(),
+                            &path,
+                            Stamp {
+                                seq,
+                                time_ms: second * 1_000,
+                            },
+                        )
+                        .unwrap();
+                    let mut line = record("response", *second);
+                    (line["seq"], line["prev"]) = (seq.into(), "0".repeat(400).into());
+                    file.write_all(format!("{line}\n").as_bytes()).unwrap();
+                }
+                file.set_modified(UNIX_EPOCH + Duration::from_secs(part[part.len() - 1]))
+                    .unwrap();
+            }
+            for since in [200, 1_590, 5_100, 6_490, 8_990, 90_700, 91_490] {
+                let query = Query {
+                    since_ms: since * 1_000,
+                    until_ms: (since + 30) * 1_000,
+                    ..query()
+                };
+                let found = Search::new(query).run(dir.path(), &path).unwrap();
+                let expected = seconds
+                    .iter()
+                    .filter(|second| (since..=since + 30).contains(second));
+                assert_eq!(
+                    (found.events.len(), found.gaps),
+                    (expected.count(), vec![]),
+                    "{since} of {per_file}"
+                );
+            }
+            std::fs::write(dir.path().join(".clock-steps"), "7").unwrap();
+            let found = Search::new(query()).run(dir.path(), &path).unwrap();
+            assert!(found.gaps[0].contains("line 1 of .clock-steps"));
+        }
     }
 
     #[test]

@@ -23,6 +23,8 @@ use time::format_description::well_known::Rfc3339;
 
 /// Longest wait for the answer of another node.
 const ANSWER_TIME: Duration = Duration::from_secs(8);
+/// Largest difference between two clocks in milliseconds with which an audit search by time counts as complete.
+const SKEW_MS_MAX: u64 = 5_000;
 const FOUND_DEFAULT: usize = 100;
 /// How hashes begin in records.
 const HASHED: &str = "hmac-sha256:";
@@ -147,7 +149,19 @@ pub(crate) async fn search_audit(
         let why = "it was removed from the cluster, so its files were not searched";
         (node, Err(why.to_owned()))
     }));
-    Ok(Reply::json(merged(answers, query.limit)))
+    if query.since_ms > 0 || query.until_ms < u64::MAX {
+        answers.extend(status.members.iter().filter_map(|member| {
+            let skew_s = member.clock_skew_ms.filter(|ms| ms.unsigned_abs() > SKEW_MS_MAX)? / 1000;
+            let why = format!("its clock differs from that of node {own} by {skew_s} s, and so do the times of its records");
+            Some((member.id, Err(why)))
+        }));
+    }
+    let reply = Reply::json(merged(answers, query.limit));
+    Ok(if query.since_ms > query.until_ms {
+        reply.warn("`since` is later than `until`, so nothing matches")
+    } else {
+        reply
+    })
 }
 
 /// Nodes that wrote records since this time and are no members any more.

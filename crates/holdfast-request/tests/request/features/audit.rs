@@ -439,11 +439,47 @@ async fn search_finds_requests_by_caller_and_result() {
     }
     let (found, complete) = search("path=kv/app&limit=2").await;
     assert_eq!((found, complete), (all[..2].join(", "), false));
+    let reversed = expect_ok(node.read(root, "sys/audit-search?since=1h&until=2h").await);
+    assert!(reversed.warnings[0].contains("later than"));
     for invalid in ["limit=0", "limit=1001", "since=canary", "operation=canary"] {
         let path = format!("sys/audit-search?{invalid}");
         let refused = expect_refusal(node.read(root, &path).await);
         let text = refused.to_string();
         assert!(matches!(refused, Refusal::Invalid(_)) && !text.contains("canary"));
+    }
+}
+
+#[tokio::test]
+async fn search_by_time_survives_a_step_and_names_a_wrong_clock() {
+    let (cluster, dir) = (TestCluster::open().await, tempfile::tempdir().unwrap());
+    let early = json!({ "time": "2200-01-02T00:00:00Z", "type": "response", "seq": 1, "request": { "id": "early" } });
+    std::fs::write(dir.path().join("audit.log"), format!("{early}\n")).unwrap();
+    let replica = cluster.replica.node(1);
+    let node = Node::auditing(
+        std::sync::Arc::clone(&replica) as _,
+        Some(dir.path().to_owned()),
+    );
+    node.post("", "sys/unseal", json!({ "key": cluster.share }))
+        .await;
+    let body = json!({ "type": "file", "options": { "file_path": "audit.log" } });
+    node.post(&cluster.root, "sys/audit/file", body).await;
+    let search = async |query: &str| {
+        node.data(&cluster.root, &format!("sys/audit-search?{query}"))
+            .await
+    };
+    assert_eq!(
+        search("since=2200-01-01T00:00:00Z").await["records"][0]["request_id"],
+        "early"
+    );
+
+    replica.edit_status(|status| status.members[0].clock_skew_ms = Some(-600_000));
+    for (query, is_complete) in [("since=5m", false), ("until=5m", false), ("path=kv", true)] {
+        let found = search(query).await;
+        assert_eq!(found["complete"], is_complete, "{query}");
+        assert_eq!(
+            found["gaps"].to_string().contains("by -600 s"),
+            !is_complete
+        );
     }
 }
 
