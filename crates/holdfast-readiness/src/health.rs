@@ -111,6 +111,23 @@ pub fn answers(member: &HaMember) -> bool {
     member.last_contact_ms.is_some_and(|ms| ms < SILENT_MS)
 }
 
+/// How far a member's clock is ahead of the median of the clocks, in milliseconds. The member's own field compares it
+/// with the answering node, whose clock may be the wrong one.
+#[must_use]
+pub fn clock_error_ms(members: &[HaMember], member: &HaMember) -> i64 {
+    let mut skews: Vec<i64> = members
+        .iter()
+        .filter(|one| answers(one))
+        .map(|one| one.clock_skew_ms)
+        .collect();
+    skews.sort_unstable();
+    let median = match skews.len() {
+        count @ 3.. if answers(member) => 0.clamp(skews[(count - 1) / 2], skews[count / 2]),
+        _ => 0,
+    };
+    member.clock_skew_ms.saturating_sub(median)
+}
+
 /// Whether a link works, if one of its ends says. A ping tests both directions.
 fn link(one: &HaMember, other: &HaMember) -> Option<bool> {
     let hears = |from: &HaMember, to: &HaMember| {
@@ -425,6 +442,23 @@ pub(crate) mod tests {
             }),
         };
         (1..=count).map(voter).collect()
+    }
+
+    #[test]
+    fn wrong_clock_is_blamed_whichever_node_answers() {
+        for errors in [&[9_000, 0, 0][..], &[0, -700, 0, 0], &[0, 0, 0, 800, 900]] {
+            for own in errors {
+                let mut members = voters(errors.len() as u64);
+                for (member, error) in members.iter_mut().zip(errors) {
+                    member.clock_skew_ms = error - own;
+                }
+                let found: Vec<_> = members
+                    .iter()
+                    .map(|one| clock_error_ms(&members, one))
+                    .collect();
+                assert_eq!(found, errors);
+            }
+        }
     }
 
     fn view(member: &mut HaMember) -> &mut MemberView {

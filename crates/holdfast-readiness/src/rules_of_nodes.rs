@@ -1,7 +1,7 @@
 //! Checks of the nodes.
 
 use crate::facts::{Fact, Facts};
-use crate::health::{CLOCK_SERIOUS_MS, answers};
+use crate::health::{CLOCK_SERIOUS_MS, answers, clock_error_ms};
 use crate::report::{Checked, Weight};
 use crate::rules_of_quorum::faults;
 use holdfast_wire::{AutoSeal, AutoSealState, DiskLevel};
@@ -195,7 +195,7 @@ pub(crate) fn monitoring(facts: &Facts, checked: &mut Checked) -> Fact<()> {
 pub(crate) fn clocks(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     let members = facts.members.as_ref()?;
     for member in members {
-        let (id, skew_ms) = (member.node_id, member.clock_skew_ms);
+        let (id, skew_ms) = (member.node_id, clock_error_ms(members, member));
         if !answers(member) {
             checked.skip_node(id, SILENT);
             continue;
@@ -212,7 +212,7 @@ pub(crate) fn clocks(facts: &Facts, checked: &mut Checked) -> Fact<()> {
         checked.add(
             weight,
             format!("The clock of node {id} is {skew_ms} ms off"),
-            "tokens and leases may end at the wrong time, and the node cannot lead",
+            "tokens and leases may end at the wrong time, and from 5 s the node cannot lead",
             "chronyc makestep, on this node",
         );
     }

@@ -6,7 +6,9 @@ use crate::frame::Tab;
 use crate::reply::{Reply, html};
 use crate::text::{When, size, span};
 use askama::Template;
-use holdfast_readiness::health::{ClusterHealth, NodeFault, SILENT_MS, StopVerdict};
+use holdfast_readiness::health::{
+    ClusterHealth, NodeFault, SILENT_MS, StopVerdict, clock_error_ms,
+};
 use holdfast_wire::{DiskLevel, HaMember, HaStatus};
 use http::StatusCode;
 use serde_json::Value as Json;
@@ -293,7 +295,7 @@ fn alarms(nodes: &[HaMember], own: &Json) -> Vec<Alarm> {
     let health = ClusterHealth::of(nodes);
     let mut alarms: Vec<Alarm> = nodes
         .iter()
-        .flat_map(|node| alarms_of(node, health.fault(node)))
+        .flat_map(|node| alarms_of(node, health.fault(node), clock_error_ms(nodes, node)))
         .collect();
     for (one, other) in health.broken_links() {
         let text = format!("Nodes {one} and {other} cannot reach each other.");
@@ -324,7 +326,7 @@ fn alarms(nodes: &[HaMember], own: &Json) -> Vec<Alarm> {
 }
 
 /// What needs attention on one node.
-fn alarms_of(node: &HaMember, fault: Option<NodeFault>) -> Vec<Alarm> {
+fn alarms_of(node: &HaMember, fault: Option<NodeFault>, skew_ms: i64) -> Vec<Alarm> {
     let (id, enlarge) = (node.node_id, "Enlarge it, or delete what is not needed.");
     let mut alarms = Vec::from_iter(fault.map(|fault| {
         let advice = match fault {
@@ -346,7 +348,7 @@ fn alarms_of(node: &HaMember, fault: Option<NodeFault>) -> Vec<Alarm> {
             enlarge,
         ));
     }
-    if node.clock_skew_ms.unsigned_abs() > SKEW_MS_MAX && fault != Some(NodeFault::ClockWrong) {
+    if skew_ms.unsigned_abs() > SKEW_MS_MAX && fault != Some(NodeFault::ClockWrong) {
         let text = format!("The clock of node {id} is wrong.");
         alarms.push(alarm(false, text, "Check its time synchronisation."));
     }
