@@ -6,7 +6,7 @@ use super::crl::{self, PAGE, Revoked};
 use super::csr::only_certificate;
 use super::issue::LeaseData;
 use super::x509::{Signed, encoded, not_after_s, serial_from, serial_of};
-use super::{is_date_certain, keys, revocation_ms};
+use super::{is_date_certain, keys, request_ms, revocation_ms};
 use crate::support::fields::{secret, text};
 use crate::support::listing::{AFTER, LIMIT, limit, page};
 use der::Decode;
@@ -299,10 +299,13 @@ fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn rotate(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    // While the date is unknown, 503 makes clients try again. A warning would not.
+    request_ms(ctx)?;
     crl::rebuild_all(ctx).map(rotated)
 }
 
 fn rotate_deltas(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
+    request_ms(ctx)?;
     crl::rebuild_deltas(ctx).map(rotated)
 }
 

@@ -75,6 +75,8 @@ async fn no_date_is_issued_until_dates_follow_the_clocks() {
             cluster
                 .write("t/pki/issue/r", json!({ "common_name": "a" }))
                 .await,
+            cluster.read("t/pki/crl/rotate").await,
+            cluster.read("t/pki/crl/rotate-delta").await,
             cluster.read("totp/code/k").await,
             cluster.write("sys/clock/confirm", json!({})).await,
         ] {
