@@ -113,6 +113,12 @@ fn unlock(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         .find(|mount| has_lockouts(mount) && mount.accessor == accessor);
     // As in Vault: nobody is locked out of a mount that does not exist.
     let Some(mount) = mount else {
+        // The list includes the users of child namespaces.
+        if ctx.namespace != NamespaceId::ROOT
+            || !namespaces::all_below(ctx.txn, ctx.namespace)?.is_empty()
+        {
+            return Ok(Reply::none().warn("nobody was unlocked: this namespace has no such auth method; use the user's namespace"));
+        }
         return Ok(Reply::none());
     };
     lockout::unlock(

@@ -118,6 +118,23 @@ async fn locked_user_can_be_unlocked() {
 }
 
 #[tokio::test]
+async fn unlock_in_the_wrong_namespace_warns() {
+    let cluster = cluster_with_userpass().await;
+    cluster.post("sys/namespaces/team", json!({})).await;
+    cluster
+        .post("team/sys/auth/userpass", json!({ "type": "userpass" }))
+        .await;
+    let methods = cluster.node.data(&cluster.root, "team/sys/auth").await;
+    let accessor = methods["userpass/"]["accessor"].as_str().unwrap();
+    cluster.post("sys/namespaces/other", json!({})).await;
+    for (namespace, warnings) in [("", 1), ("other/", 1), ("team/", 0)] {
+        let path = format!("{namespace}sys/locked-users/{accessor}/unlock/alice");
+        let reply = cluster.node.post(&cluster.root, &path, json!({})).await;
+        assert_eq!(reply.warnings.len(), warnings);
+    }
+}
+
+#[tokio::test]
 async fn policies_route_changes_only_policies() {
     let cluster = cluster_with_userpass().await;
     let path = "auth/userpass/users/alice/policies";
