@@ -45,6 +45,8 @@ struct Expiring {
 struct ClockCourse<'a> {
     cluster: &'a Cluster,
     rng: Rng,
+    /// Generates root tokens. A new one would repeat a wrong choice of node or shares.
+    holders: Operator,
     nodes: Vec<u64>,
     credentials: Vec<Expiring>,
     /// From when issued dates must be right; `None` while most clocks are wrong.
@@ -60,6 +62,7 @@ pub(crate) async fn check(cluster: &Cluster) -> ClockResult {
     let mut course = ClockCourse {
         cluster,
         rng: Rng::new(cluster.setup.seed, "clock steps"),
+        holders: Operator::new(cluster.clone()),
         nodes: cluster.active_nodes(),
         credentials: Vec::new(),
         right_from: Some(Instant::now()),
@@ -115,7 +118,7 @@ impl ClockCourse<'_> {
         let size_s = rng.pick(&[4, 30, 7_200, 40 * 86_400]).unwrap_or(4);
         let by_ms = size_s * if rng.percent(50) { 1000 } else { -1000 };
         let [stops, stops_again] = [(); 2].map(|()| rng.percent(40));
-        let stays_sealed = stops && rng.percent(30);
+        let mut stays_sealed = stops && rng.percent(30);
         // The phases of the snapshot and of its restore: before the step, after it, after the correction.
         let restore = rng
             .pick(&[(0, 1), (0, 2), (1, 1), (1, 2)])
@@ -129,6 +132,8 @@ impl ClockCourse<'_> {
                 self.right_from.take_if(|_| is_most);
                 self.step(&wrong, by_ms, stops, !stays_sealed).await?;
             } else if phase == 2 {
+                // The key holders of an earlier restore can still be submitting shares.
+                stays_sealed &= restores == 0 || self.is_sealed();
                 let delay = COMPARISON_TIME * u32::from(count < all);
                 self.right_from.get_or_insert(Instant::now() + delay);
                 self.step(&wrong, 0, stops_again, true).await?;
@@ -186,11 +191,7 @@ impl ClockCourse<'_> {
         }
         if unseals {
             // Key holders take longer than the comparison of the clocks.
-            if self.nodes.iter().all(|id| {
-                cluster
-                    .handle(*id)
-                    .is_some_and(|node| node.core.barrier().is_sealed())
-            }) {
+            if self.is_sealed() {
                 sleep(COMPARISON_TIME).await;
             }
             for id in &self.nodes {
@@ -207,6 +208,14 @@ impl ClockCourse<'_> {
             }
         }
         Ok(())
+    }
+
+    fn is_sealed(&self) -> bool {
+        self.nodes.iter().all(|id| {
+            self.cluster
+                .handle(*id)
+                .is_some_and(|node| node.core.barrier().is_sealed())
+        })
     }
 
     async fn await_dates(&mut self) -> ClockResult {
@@ -285,8 +294,7 @@ impl ClockCourse<'_> {
         };
         // A generated root token expires in what looks like a shutdown.
         if response.status == 403
-            && let Err(why) =
-                Box::pin(Operator::new(self.cluster.clone()).create_root_token()).await
+            && let Err(why) = Box::pin(self.holders.create_root_token()).await
         {
             self.cluster.trace.event(&format!("no root token: {why}"));
         }

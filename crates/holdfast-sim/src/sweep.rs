@@ -149,8 +149,12 @@ struct Progress {
 /// Formats the progress line.
 #[expect(clippy::cast_precision_loss, reason = "shown with one decimal")]
 fn progress(total: &Total, all: u64, took: Duration) -> String {
+    let last = total
+        .failed
+        .last()
+        .map_or_else(String::new, |last| format!(", last {}", last.seed));
     format!(
-        "{:>6} of {all} seeds, {:.1}/s, {:.1} virtual hours, {} failed",
+        "{:>6} of {all} seeds, {:.1}/s, {:.1} virtual hours, {} failed{last}",
         total.seeds,
         total.seeds as f64 / took.as_secs_f64().max(0.1),
         total.virtual_ns as f64 / 3.6e12,
