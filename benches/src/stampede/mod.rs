@@ -61,6 +61,22 @@ pub(crate) async fn measure(vault: Option<&Path>, span: Duration) -> anyhow::Res
         Some(program) => Some(crowds("Vault", &Vault::start(program).await?.servers, span).await?),
         None => None,
     };
+    let (cluster, servers) = start_holdfast().await?;
+    let holdfast = crowds("Holdfast", &servers, span).await?;
+    let overload = overload::measure(&servers, &cluster.keys.shares[0], span).await?;
+    drop(cluster);
+    // What floods leave in queues and in memory would count toward other figures.
+    let (_cluster, servers) = start_holdfast().await?;
+    enable_audit(&servers).await?;
+    Ok(Stampede {
+        holdfast,
+        vault,
+        neighbor: neighbor::measure(&servers, span).await?,
+        overload,
+    })
+}
+
+async fn start_holdfast() -> anyhow::Result<(Cluster, Servers)> {
     let mut cluster = Cluster::configured_for_load(3).with_lan_timing();
     cluster
         .node(1)
@@ -74,17 +90,16 @@ pub(crate) async fn measure(vault: Option<&Path>, span: Duration) -> anyhow::Res
         kv: Kv::of_holdfast(&cluster).await?,
         audit_file: "audit.log".to_owned(),
     };
-    Ok(Stampede {
-        holdfast: crowds("Holdfast", &servers, span).await?,
-        vault,
-        neighbor: neighbor::measure(&servers, span).await?,
-        overload: overload::measure(&servers, &cluster.keys.shares[0], span).await?,
-    })
+    Ok((cluster, servers))
+}
+
+async fn enable_audit(servers: &Servers) -> anyhow::Result<()> {
+    let file = json!({ "type": "file", "options": { "file_path": servers.audit_file } });
+    post(&servers.root, "sys/audit/file", file).await.map(drop)
 }
 
 async fn crowds(name: &str, servers: &Servers, span: Duration) -> anyhow::Result<CrowdFigures> {
-    let file = json!({ "type": "file", "options": { "file_path": servers.audit_file } });
-    post(&servers.root, "sys/audit/file", file).await?;
+    enable_audit(servers).await?;
     progress(&format!("{name}: workloads are starting"));
     let workloads = workloads::start(servers).await?;
     progress(&format!("{name}: {HOT_WRITERS} clients write one secret"));
