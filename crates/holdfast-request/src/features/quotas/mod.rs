@@ -42,8 +42,11 @@ use zeroize::Zeroizing;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of challenges, encrypted requests and proofs of key holders from one source in five seconds.
 const KEY_HOLDER_REQUESTS_MAX: u64 = 200;
-/// Paths without a limit.
-const UNLIMITED: [&str; 11] = [
+/// Paths without a limit: health checks, and all that key holders need to regain access.
+const UNLIMITED: [&str; 14] = [
+    "sys/share-set",
+    "sys/decode-token",
+    "sys/recover",
     "sys/ceremonies",
     "sys/generate-root",
     "sys/health",

@@ -81,6 +81,15 @@ async fn global_limit_never_affects_unseal_and_health() {
     }
     // Named key holders read this before they generate a root token.
     cluster.node.data("", "sys/ceremonies").await;
+    for path in ["sys/share-set", "sys/recover", "sys/decode-token"] {
+        assert!(
+            !matches!(
+                cluster.node.read("", path).await,
+                Err(Refusal::RateLimited(_))
+            ),
+            "{path}"
+        );
+    }
     let key = json!({ "key": cluster.share });
     cluster.node.post("", "sys/unseal", key).await;
     let exempt = json!({ "rate_limit_exempt_paths": ["kv/a"] });
