@@ -150,6 +150,7 @@ impl Device {
             checkpoint_at: Instant::now(),
             stored_at: None,
             clock: StepWatch::default(),
+            has_written: false,
         };
         let (shared, waiting) = (Arc::clone(&load), writer.spool.clone());
         std::thread::Builder::new()
@@ -243,6 +244,7 @@ struct Writer {
     /// When a checkpoint was last passed on to the cluster.
     stored_at: Option<Instant>,
     clock: StepWatch,
+    has_written: bool,
 }
 
 impl Writer {
@@ -324,7 +326,11 @@ impl Writer {
             spool.make_room()?;
         }
         let opened = match &mut self.sink {
-            Sink::File(log) => log.open()?,
+            Sink::File(log) => log.open()?.map(|found| match found.seq {
+                // It was rotated while the node was stopped. A sealed node cannot read the cluster's checkpoint.
+                0 if !self.has_written => log.rotated_end().unwrap_or(found),
+                _ => found,
+            }),
             Sink::Stream(stream) => stream.open()?,
             Sink::Discard => return Ok(()),
         };
@@ -374,7 +380,7 @@ impl Writer {
             Sink::Stream(stream) => stream.append(&lines, &link)?,
             Sink::Discard => {}
         }
-        self.last = link;
+        (self.last, self.has_written) = (link, true);
         if self.since == 0 || since == 0 {
             self.checkpoint_at = Instant::now();
         }

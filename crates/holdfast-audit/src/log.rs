@@ -1,6 +1,7 @@
 //! A file to which one thread appends lines.
 
 use crate::chain::Link;
+use crate::lines::rotated;
 use std::fs::{DirBuilder, File, OpenOptions, Permissions, TryLockError};
 use std::io::{Error, ErrorKind, Read, Result, Seek, SeekFrom, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
@@ -84,6 +85,16 @@ impl Log {
         let id = (meta.dev(), meta.ino());
         self.open = Some(Open { file, id, length });
         Ok(Some(last.unwrap_or_default()))
+    }
+
+    /// The position at the end of the rotated files, as far as they can be read.
+    pub(crate) fn rotated_end(&self) -> Option<Link> {
+        let files = rotated(&self.path).ok()?;
+        let newest = files
+            .iter()
+            .find(|file| file.path != self.path)
+            .filter(|file| !file.is_compressed)?;
+        last_line(&mut File::open(&newest.path).ok()?).ok()?.0
     }
 
     /// Appends lines and waits until they are on disk. After an error none of them is in the file, if the disk allows

@@ -104,3 +104,37 @@ async fn search_asks_all_nodes_and_names_missing_ones() {
     assert!(found.contains("by-2") && !found.contains("by-3"), "{found}");
     assert!(gaps.contains("incomplete: node 3"), "{gaps}");
 }
+
+#[tokio::test]
+async fn chain_continues_after_a_rotation_while_the_node_is_stopped() {
+    use crate::cluster_settings::run;
+    use crate::members::{Machine, initialize};
+    let parent = tempfile::tempdir().unwrap();
+    let mut one = Machine::new(&parent, "one");
+    one.start(&[]);
+    let keys = initialize(&one).await;
+    run(&one, &keys, "audit enable file file_path=audit.log");
+    run(&one, &keys, "secrets list");
+    one.kill();
+    let files = ["audit/audit.log.1", "audit/audit.log"].map(|name| one.dir.join(name));
+    std::fs::rename(&files[1], &files[0]).unwrap();
+    one.start(&[]);
+    one.unseal(&keys.share).await;
+    run(&one, &keys, "secrets list");
+    one.kill();
+    let text = files
+        .map(|file| std::fs::read_to_string(file).unwrap())
+        .concat();
+    for (seq, line) in (1..).zip(text.lines()) {
+        assert_eq!(
+            serde_json::from_str::<serde_json::Value>(line).unwrap()["seq"],
+            seq
+        );
+    }
+    assert_eq!(
+        text.lines()
+            .filter(|line| line.contains("sys/mounts"))
+            .count(),
+        4
+    );
+}
