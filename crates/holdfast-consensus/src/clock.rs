@@ -2,7 +2,8 @@
 //!
 //! Invariants:
 //! - A wall clock that jumped is not used until it was compared with answers that peers gave after the jump.
-//! - A leader whose wall clock is too far from the time on which a majority of the members agrees stamps nothing.
+//! - A leader whose wall clock is too far from the time on which a majority of the members agrees stamps nothing,
+//!   unless no voter has a better one. It then goes by the majority's time, or nothing would expire.
 
 use crate::timing::millis;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -101,6 +102,8 @@ pub(crate) struct ClockCheck {
     pub(crate) is_wrong: bool,
     /// By how many milliseconds it is ahead then; otherwise 0.
     pub(crate) error_ms: i64,
+    /// It is wrong, and so are those of all other voters that answer: non-voters are the majority.
+    pub(crate) has_no_better_voter: bool,
     /// A majority agreed on the time at least once.
     had_majority: bool,
     /// When the first peer's clock was compared.
@@ -129,11 +132,15 @@ impl ClockCheck {
     /// How long to wait for a majority after the first peer has answered. The other peers may be down.
     const MAJORITY_WAIT: Duration = Duration::from_millis(500);
 
+    pub(crate) const fn must_hand_over(&self) -> bool {
+        self.is_wrong && !self.has_no_better_voter
+    }
+
     pub(crate) fn may_stamp(&self, sole_voter: bool) -> bool {
         let waited = self
             .first_at
             .is_some_and(|at| at.elapsed() >= Self::MAJORITY_WAIT);
-        !self.is_wrong && (sole_voter || self.had_majority || waited)
+        !self.must_hand_over() && (sole_voter || self.had_majority || waited)
     }
 
     /// Compares the wall clock, which shows `wall_ms`, with the peers' clocks. Returns what is wrong, if anything.

@@ -241,7 +241,9 @@ pub(crate) fn observe(inner: &Inner, raft: &Raft) -> bool {
 
 /// Makes dates follow the wall clocks, if those agree with each other.
 pub(crate) async fn correct_offset(inner: &Inner, raft: &Raft) -> Result<(), StorageFault> {
-    if !(inner.clock_agrees() == Some(true) || is_alone(inner, raft)) || !has_applied_own_term(raft)
+    let is_outvoted = inner.clock_check.lock().has_no_better_voter;
+    if !(is_outvoted || inner.clock_agrees() == Some(true) || is_alone(inner, raft))
+        || !has_applied_own_term(raft)
     {
         return Ok(());
     }

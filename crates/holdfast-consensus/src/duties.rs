@@ -72,7 +72,7 @@ pub(crate) async fn run(inner: Arc<Inner>) {
 }
 
 async fn lead(inner: &Inner, raft: &Raft, last: &mut LastDone) {
-    if inner.clock_check.lock().is_wrong {
+    if inner.clock_check.lock().must_hand_over() {
         // Such a leader cannot write, so it does not wait for a better one.
         hand_over(inner, raft, None).await;
         return;

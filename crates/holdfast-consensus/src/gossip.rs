@@ -226,18 +226,30 @@ fn check_clock(inner: &Inner, views: &BTreeMap<u64, PeerView>) {
         .collect();
     // A quorum must be able to agree on the time without the non-voters that are down.
     let first_at = inner.clock_check.lock().first_at;
-    if first_at.is_some_and(|at| at.elapsed() >= ANSWER_AGE_MAX)
-        && let Ok(raft) = inner.raft()
-    {
-        let membership = metrics(&raft).membership_config;
-        members.retain(|id| {
-            views.contains_key(id) || membership.voter_ids().any(|voter| voter == *id)
-        });
+    let membership = inner
+        .raft()
+        .ok()
+        .map(|raft| metrics(&raft).membership_config);
+    let is_voter = |id: u64| {
+        membership
+            .as_ref()
+            .is_none_or(|known| known.voter_ids().any(|voter| voter == id))
+    };
+    if first_at.is_some_and(|at| at.elapsed() >= ANSWER_AGE_MAX) {
+        members.retain(|id| views.contains_key(id) || is_voter(*id));
     }
     members.insert(inner.node());
     let tolerance = inner.clock_skew_max;
     let mut check = inner.clock_check.lock();
     let error = check.update((now, wall_ms), &readings, members.len(), tolerance);
+    let right_ms = wall_ms.saturating_sub_signed(check.error_ms);
+    let is_right = |view: &PeerView| {
+        Duration::from_millis(view.skew_ms(right_ms, now).unsigned_abs()) <= tolerance
+    };
+    check.has_no_better_voter = check.is_wrong
+        && !views
+            .iter()
+            .any(|(id, view)| is_voter(*id) && is_right(view));
     drop(check);
     inner.set_warning(Warning::Clock, error.map(|error| error.to_string()));
 }

@@ -54,6 +54,47 @@ async fn leader_with_a_wrong_clock_hands_over() {
     cluster.down().await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn time_runs_on_when_non_voters_outvote_the_clocks_of_all_voters() {
+    for (size, voters) in [(3, 1), (7, 3)] {
+        let offset = Arc::<AtomicI64>::default();
+        let of_voters = Arc::clone(&offset);
+        let cluster = Cluster::memory(size)
+            .with_options(move |options| {
+                if options.node.0 <= voters {
+                    options.clock = Arc::new(OffsetClock(
+                        Arc::clone(&options.clock),
+                        Arc::clone(&of_voters),
+                    ));
+                }
+            })
+            .up()
+            .await;
+        cluster.lead(1).await;
+        for id in voters + 1..=size {
+            cluster
+                .change(1, crate::members::MemberChange::Demote(NodeId(id)))
+                .await;
+        }
+        cluster.put(1, "a", 1).await;
+        let time_ms = || cluster.node(1).view().unwrap().position().time_ms;
+        let (before, start) = (time_ms(), tokio::time::Instant::now());
+        offset.store(3_600_000, Ordering::Relaxed);
+        eventually("the leader's clock is outvoted", async || {
+            cluster.node(1).inner.clock_check.lock().is_wrong
+        })
+        .await;
+        let passed = || Duration::from_millis(time_ms() - before);
+        eventually("cluster time runs on", async || {
+            cluster.put(1, "b", 2).await;
+            passed() >= Duration::from_secs(12)
+        })
+        .await;
+        assert!(passed().abs_diff(start.elapsed()) < Duration::from_secs(2));
+        cluster.down().await;
+    }
+}
+
 /// Two of three nodes answer, and their clocks differ. That does not show which one is wrong.
 #[tokio::test(start_paused = true)]
 async fn two_differing_clocks_of_three_are_disputed() {
