@@ -85,7 +85,7 @@ pub use probe::{ProbeStep, Probed};
 pub use recovery::Approved;
 pub use rekey::{RekeyError, ShareBackup, Shown, Verification};
 pub use rekey::{create_next_shares, discard_next_shares, show_share};
-pub use restored::{RestoreId, Restored};
+pub use restored::{HistoryLoss, RestoreId, Restored};
 pub use rotate_records::Reencrypted;
 pub use scan_guard::ScanGuard;
 pub use seal::{NodeProgress, NodeSeal, SealConfig, SealError, SealStatus, ShareSeal};

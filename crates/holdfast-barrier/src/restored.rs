@@ -1,4 +1,4 @@
-//! What ends when a snapshot is restored.
+//! What ends when a snapshot is restored, and the signal that history was lost, which a quorum recovery raises too.
 //!
 //! Tokens, codes and nonces that clients have must not be valid again because of an old state. They are stored as keyed
 //! hashes. The last transaction of a restore writes a random salt, and all these hashes depend on it, so nothing that was
@@ -6,9 +6,10 @@
 //!
 //! Other credentials store a [`RestoreId`]. Their times do not tell whether they predate a restore, because clocks differ.
 
+use crate::name::Name;
 use crate::open::OpenKeys;
 use crate::time::STAMP_AHEAD_MS_MAX;
-use crate::txn::Txn;
+use crate::txn::{Txn, TxnError};
 use holdfast_machine::{StorageFault, SystemKey, View};
 use serde::{Deserialize, Serialize};
 
@@ -79,6 +80,9 @@ pub(crate) struct LastRestore {
     pub(crate) salt: Vec<u8>,
     /// When it was completed, milliseconds since the Unix epoch; 0 if there was none.
     pub(crate) at_ms: u64,
+    /// The log index of that.
+    pub(crate) index: u64,
+    pub(crate) snapshot_ms: u64,
     pub(crate) id: RestoreId,
     pub(crate) latest_stamp_ms: u64,
 }
@@ -91,7 +95,9 @@ impl OpenKeys {
         }
         let last = match Restored::of(view)? {
             None => LastRestore::default(),
-            Some((restored, _)) => LastRestore {
+            Some((restored, index)) => LastRestore {
+                index,
+                snapshot_ms: restored.snapshot_ms,
                 salt: [&b"restored\0"[..], &restored.salt].concat(),
                 at_ms: restored.at_ms,
                 id: restored.id,
@@ -109,7 +115,71 @@ impl OpenKeys {
     }
 }
 
+/// A restore or a quorum recovery. Other systems may have seen changes that the state lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HistoryLoss {
+    /// What was written up to this cluster time may be outdated.
+    pub at_ms: u64,
+    /// Changes after this time are missing.
+    pub after_ms: u64,
+}
+
 impl Txn {
+    /// The last quorum recovery. It begins only after seconds of silence, so no later timestamp is as early as `at_ms`.
+    fn last_recovery(&self) -> Option<HistoryLoss> {
+        let row = self
+            .view
+            .get(&SystemKey::RecoveredAt.to_bytes())
+            .transpose()?;
+        // An unreadable row must not look like no recovery.
+        let bytes = row.ok().and_then(|row| row.value.try_into().ok());
+        let after_ms = bytes.map_or_else(|| self.now_ms(), u64::from_be_bytes);
+        Some(HistoryLoss {
+            at_ms: after_ms.saturating_add(STAMP_AHEAD_MS_MAX),
+            after_ms,
+        })
+    }
+
+    /// The later of the last restore and the last quorum recovery.
+    #[must_use]
+    pub fn history_loss(&self) -> Option<HistoryLoss> {
+        let restored = self.keys.last_restore.get().filter(|last| last.at_ms > 0);
+        let restored = restored.map(|last| HistoryLoss {
+            at_ms: last.at_ms,
+            after_ms: last.snapshot_ms,
+        });
+        restored
+            .into_iter()
+            .chain(self.last_recovery())
+            .max_by_key(|loss| loss.at_ms)
+    }
+
+    /// Whether history was lost after this time of [`Txn::now_ms`].
+    #[must_use]
+    pub fn has_lost_history_since(&self, time_ms: u64) -> bool {
+        self.history_loss()
+            .is_some_and(|loss| loss.at_ms >= time_ms)
+    }
+
+    /// Whether uses of a credential can be among the lost history.
+    #[must_use]
+    pub fn may_have_lost_uses(&self, after_restore: RestoreId, created_ms: u64) -> bool {
+        self.predates_restore(after_restore, created_ms)
+            || self
+                .last_recovery()
+                .is_some_and(|loss| loss.at_ms >= created_ms)
+    }
+
+    /// Whether a record has not been written since the last restore, not even with a new key.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn is_as_restored(&mut self, name: &Name) -> Result<bool, TxnError> {
+        let path = self.encrypt_name(name)?;
+        let restored_at = self.keys.last_restore.get().map_or(0, |last| last.index);
+        Ok((1..restored_at).contains(&self.view.written_at(&path.key)?))
+    }
+
     /// The ID of the last restore, which a new credential stores as `after_restore`.
     #[must_use]
     pub fn restore_id(&self) -> RestoreId {

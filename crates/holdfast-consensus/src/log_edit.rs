@@ -5,7 +5,7 @@
 
 use crate::codec;
 use crate::raft_types::{Entry, LeaderId, LogId, Payload, Vote};
-use holdfast_machine::StorageFault;
+use holdfast_machine::{Command, Position, StorageFault};
 use holdfast_store::LogStore;
 use openraft::entry::RaftEntry as _;
 use tokio::sync::oneshot;
@@ -68,4 +68,26 @@ pub(crate) fn last(log: &LogStore) -> Result<Option<LogId>, String> {
     let entry = found.map(|(_, bytes)| codec::to_entry_bytes(bytes));
     let entry = entry.transpose().map_err(|error| error.to_string())?;
     Ok(entry.map(|entry| entry.log_id))
+}
+
+/// The cluster time at the end of the log, if it is `applied.time_ms` at `applied.index`.
+///
+/// # Errors
+/// When the log cannot be read. The text is for operators.
+pub(crate) fn last_time_ms(log: &LogStore, applied: Position) -> Result<u64, String> {
+    let mut time_ms = applied.time_ms;
+    for index in applied.index + 1..=log.bounds().last.unwrap_or(0) {
+        for (_, bytes) in log
+            .read(index, index + 1, usize::MAX)
+            .map_err(|fault| fault.to_string())?
+        {
+            let entry = codec::to_entry_bytes(bytes).map_err(|error| error.to_string())?;
+            if let Payload::Normal(bytes) = &entry.payload
+                && let Some(command) = Command::borrow_from(&bytes.0)
+            {
+                time_ms = time_ms.max(command.proposed_at_ms());
+            }
+        }
+    }
+    Ok(time_ms)
 }

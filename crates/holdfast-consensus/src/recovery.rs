@@ -18,7 +18,7 @@ use crate::records;
 use crate::recovery_record::{self, RecoveryRecord};
 use crate::start;
 use crate::unknown_peers;
-use holdfast_machine::{RecoveryMember, RecoveryPlan, SystemKey};
+use holdfast_machine::{Command, Put, RecoveryMember, RecoveryPlan, SystemKey, View as _, Write};
 use holdfast_types::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -195,12 +195,15 @@ async fn write(inner: &Inner, remains: &Remains) -> Result<RecoveryRecord, Strin
     };
     let membership = Membership::new(vec![BTreeSet::from([own])], remains.left.clone());
     let membership = membership.map_err(|error| error.to_string())?;
-    let command = records::row_command(
+    let mut command = records::row_command(
         remains.last.index,
         SystemKey::Recovery,
         replaces,
         record.to_bytes(),
     );
+    if let Command::Transaction(txn) = &mut command {
+        txn.writes.push(Write::Put(recovered_at(inner)?));
+    }
     let payloads = vec![
         Payload::Membership(membership),
         Payload::Normal(CommandBytes(command.to_bytes().into())),
@@ -211,6 +214,18 @@ async fn write(inner: &Inner, remains: &Remains) -> Result<RecoveryRecord, Strin
     };
     log_edit::append(&inner.log, leader, payloads).await?;
     Ok(record)
+}
+
+/// The row that tells all nodes after which time acknowledged writes may be missing.
+fn recovered_at(inner: &Inner) -> Result<Put, String> {
+    let (key, view) = (SystemKey::RecoveredAt.to_bytes(), inner.state.view());
+    Ok(Put {
+        replaces: view.written_at(&key).map_err(|fault| fault.to_string())?,
+        value: log_edit::last_time_ms(&inner.log, view.position())?
+            .to_be_bytes()
+            .to_vec(),
+        key,
+    })
 }
 
 /// Waits until this node leads and has applied the record.
@@ -224,6 +239,8 @@ async fn confirm(inner: &Inner, mut record: RecoveryRecord) -> Result<(), String
         // An entry of an earlier recovery had not been applied when this one began, so this record conflicted with it.
         record.number = found.number + 1;
         record.left_behind.extend(found.left_behind);
+        let put = recovered_at(inner)?;
+        records::put_row(inner, SystemKey::RecoveredAt, put.replaces, put.value).await;
         recovery_record::put(inner, replaces, &record).await;
     }
     Ok(())

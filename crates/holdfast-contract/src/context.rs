@@ -113,6 +113,19 @@ impl Context<'_> {
         self.txn.root()
     }
 
+    /// When history was last lost for this mount: see [`holdfast_barrier::HistoryLoss::at_ms`].
+    #[must_use]
+    pub fn history_lost_ms(&self) -> Option<u64> {
+        let own = Some(self.mount.history_lost_ms).filter(|at_ms| *at_ms > 0);
+        own.max(self.txn.txn.history_loss().map(|loss| loss.at_ms))
+    }
+
+    /// Whether other systems may have seen a change of a record that is later than the stored one at this time.
+    #[must_use]
+    pub fn has_lost_history_since(&self, time_ms: u64) -> bool {
+        self.history_lost_ms() >= Some(time_ms)
+    }
+
     /// The server's services for this mount.
     pub fn host(&mut self) -> Box<dyn Host + '_> {
         (self.new_host)(SysContext {

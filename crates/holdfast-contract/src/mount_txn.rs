@@ -142,8 +142,7 @@ impl<'a> MountTxn<'a> {
         fn supports(&self, gate: FormatGate) -> Result<bool, TxnError>;
         fn is_outbound_paused(&self) -> Result<bool, TxnError>;
         fn restore_id(&self) -> RestoreId;
-        fn predates_restore(&self, after_restore: RestoreId, created_ms: u64) -> bool;
-        fn was_restored_since(&self, created_ms: u64) -> bool;
+        fn may_have_lost_uses(&self, after_restore: RestoreId, created_ms: u64) -> bool;
     }
 
     /// See [`Txn::has_unshared_rows`].

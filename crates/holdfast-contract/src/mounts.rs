@@ -101,10 +101,18 @@ pub struct MountEntry {
     pub inert: InertFields,
     /// When a KV mount was upgraded from version 1, milliseconds since the Unix epoch; 0 = never.
     pub upgraded_ms: u64,
+    /// How often it was undeleted. Its tokens descend from an anchor with this number, so earlier ones stay revoked.
+    pub generation: u64,
+    /// When its records were found to be outdated, as after a restore of this mount alone; 0 = never.
+    pub history_lost_ms: u64,
+    /// The first of the mounts that were restored from one another; `None` for that one itself.
+    pub original: Option<(NamespaceId, MountId)>,
+    /// See [`MountEntry::check_resumed`].
+    pub is_paused: bool,
 }
 
 impl Stored for MountEntry {
-    const VERSION: u8 = 4;
+    const VERSION: u8 = 5;
     const APPENDED: &'static [Appended] = &[
         Appended {
             format: FormatGate::MOUNT_TYPE_ALIASES,
@@ -113,6 +121,10 @@ impl Stored for MountEntry {
         Appended {
             format: FormatGate::KV_UPGRADE_TIME,
             members: &["upgraded_ms"],
+        },
+        Appended {
+            format: FormatGate::UNDO,
+            members: &["generation", "history_lost_ms", "original", "is_paused"],
         },
     ];
 
@@ -124,7 +136,7 @@ impl Stored for MountEntry {
 /// Decodes version 1, which ends before [`MountEntry::token_type`], and later ones, which may end before
 /// [`MountEntry::allowed_managed_keys`]. The default values of all later fields are encoded as zeros.
 fn decode_extended<T: DeserializeOwned>(version: u8, bytes: &[u8]) -> Option<T> {
-    matches!(version, 1..=4)
+    matches!(version, 1..=5)
         .then(|| postcard::from_bytes(&[bytes, &[0; 32]].concat()).ok())
         .flatten()
 }
@@ -248,7 +260,25 @@ impl MountEntry {
             type_alias: String::new(),
             inert: InertFields::default(),
             upgraded_ms: 0,
+            generation: 0,
+            history_lost_ms: 0,
+            original: None,
+            is_paused: false,
         }
+    }
+
+    /// Refuses what a restored mount must not do beside its original, or before an operator has seen what it lacks.
+    ///
+    /// # Errors
+    /// While it is paused.
+    pub fn check_resumed(&self) -> Result<(), Refusal> {
+        if !self.is_paused {
+            return Ok(());
+        }
+        Err(Refusal::Invalid(format!(
+            "this mount is paused after a restore, so it changes no external system, accepts no one-time code and signs no certificate or CRL; run `holdfast operator resume --mount {}`",
+            self.path.trim_end_matches('/')
+        )))
     }
 
     /// Whether this is an auth mount.
@@ -750,7 +780,7 @@ mod tests {
         let again = postcard::to_allocvec(&entry).unwrap();
         assert_eq!(MountEntry::decode(2, &again).as_ref(), Some(&entry));
         // Version 2 may end before allowed_managed_keys.
-        let shorter = &again[..again.len() - 4];
+        let shorter = &again[..again.len() - 8];
         assert_eq!(MountEntry::decode(2, shorter).as_ref(), Some(&entry));
     }
 }

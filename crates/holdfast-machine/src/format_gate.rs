@@ -204,4 +204,7 @@ impl FormatGate {
 
     /// Dates have an offset from cluster time, and jumps of time are recorded.
     pub const CALENDAR: Self = Self::since(14);
+
+    /// A disabled mount keeps its data until it is purged, and a mount can be restored from a snapshot.
+    pub const UNDO: Self = Self::since(15);
 }

@@ -47,6 +47,8 @@ pub enum SystemKey {
     Node(u64),
     /// The last recovery from the loss of a majority.
     Recovery,
+    /// The cluster time of the last entry that this recovery kept: milliseconds, 8 bytes, big endian.
+    RecoveredAt,
     /// A destroyed credential, by a keyed hash. It must not come back with a snapshot.
     Ended([u8; 16]),
     /// The time before which all credentials have ended, if a snapshot was restored since.
@@ -72,6 +74,7 @@ impl SystemKey {
             Self::Keyring => key.extend_from_slice(b"keyring"),
             Self::SealEpoch => key.extend_from_slice(b"seal-epoch"),
             Self::Recovery => key.extend_from_slice(b"recovery"),
+            Self::RecoveredAt => key.extend_from_slice(b"recovered-at"),
             Self::Format => key.extend_from_slice(b"format"),
             Self::Instance => key.extend_from_slice(b"instance"),
             Self::Promise => key.extend_from_slice(b"promise"),

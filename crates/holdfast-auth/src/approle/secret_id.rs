@@ -172,12 +172,12 @@ pub(super) fn end_if_valid(
     }
 }
 
-/// Whether a snapshot was restored since the secret ID was created, so that its remaining logins are not known.
+/// Whether history was lost since the secret ID was created, so that its remaining logins are not known.
 pub(super) fn may_be_used_up(ctx: &Context<'_>, secret_id: &SecretId) -> bool {
     secret_id.uses > 0
         && ctx
             .txn
-            .predates_restore(secret_id.after_restore, secret_id.known_since_ms())
+            .may_have_lost_uses(secret_id.after_restore, secret_id.known_since_ms())
 }
 
 /// Counts logins.
@@ -399,14 +399,20 @@ fn given(call: &Call) -> Result<&str, Refusal> {
     }
 }
 
+fn looked_up(ctx: &Context<'_>, accessor: &str, secret_id: &SecretId) -> Reply {
+    let reply = shown(ctx.txn.calendar(), accessor, secret_id);
+    if !may_be_used_up(ctx, secret_id) {
+        return reply;
+    }
+    reply.warn("This secret ID is no longer valid: its remaining uses are unknown after a restore or a quorum recovery. Issue a new one.")
+}
+
 pub(super) fn look_up(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let role = role::known(ctx, call)?;
     let accessor = accessor(ctx, &role, given(call)?)?;
     let found = load(ctx, &role.key, &accessor)?;
     // Vault answers 204 to unknown secret IDs, but 404 to unknown accessors.
-    Ok(found.map_or_else(Reply::none, |found| {
-        shown(ctx.txn.calendar(), &accessor, &found)
-    }))
+    Ok(found.map_or_else(Reply::none, |found| looked_up(ctx, &accessor, &found)))
 }
 
 /// The secret ID with the accessor in the call.
@@ -430,7 +436,7 @@ fn by_accessor<'a>(
 pub(super) fn look_up_accessor(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let role = role::known(ctx, call)?;
     let (accessor, found) = by_accessor(ctx, call, &role)?;
-    Ok(shown(ctx.txn.calendar(), accessor, &found))
+    Ok(looked_up(ctx, accessor, &found))
 }
 
 pub(super) fn destroy(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

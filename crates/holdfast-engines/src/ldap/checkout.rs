@@ -40,6 +40,11 @@ pub(super) struct CheckOut {
 pub(super) fn check_out(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let set = library::load(ctx, call.param("name"))?;
     let caller = ctx.caller.ok_or(Refusal::Denied)?;
+    ctx.mount.check_resumed()?;
+    if library::is_outdated(ctx)? {
+        let text = "the passwords are rotated after a restore or a quorum recovery; try again, and if this lasts, run `holdfast operator check`";
+        return Err(Refusal::Unavailable(text.to_owned()));
+    }
     for name in &set.accounts {
         let account = library::load_account(ctx, name)?;
         let Some(mut account) = account.filter(Account::is_available) else {
@@ -120,7 +125,10 @@ pub(super) fn force_check_in(ctx: &mut Context<'_>, call: &Call) -> Result<Reply
 }
 
 /// The lease of a check-out. There is none if the check-out has not finished, or an operator has removed the lease by force.
-fn lease(ctx: &mut Context<'_>, account: &Account) -> Result<Option<Arc<Lease>>, Refusal> {
+pub(super) fn lease(
+    ctx: &mut Context<'_>,
+    account: &Account,
+) -> Result<Option<Arc<Lease>>, Refusal> {
     let Some(borrower) = &account.borrower else {
         return Ok(None);
     };

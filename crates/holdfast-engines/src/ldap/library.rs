@@ -385,17 +385,26 @@ pub(super) fn take_back(
     Ok(errors)
 }
 
-/// Chooses other passwords for all accounts if a snapshot was restored since this was last done. The directory can have newer
+/// Whether the passwords wait for [`renew_restored`].
+pub(super) fn is_outdated(ctx: &mut Context<'_>) -> Result<bool, Refusal> {
+    let last_ms = RENEWED.load(ctx)?.map_or(0, |last| last.at_ms);
+    Ok(ctx.has_lost_history_since(last_ms.max(ctx.mount.created_ms)))
+}
+
+/// Chooses other passwords for all accounts if history was lost since this was last done. The directory can have newer
 /// ones than the snapshot, and former borrowers can know its next ones.
 fn renew_restored(ctx: &mut Context<'_>) -> Result<bool, Refusal> {
-    let last_ms = RENEWED.load(ctx)?.map_or(0, |last| last.at_ms);
-    if !ctx.txn.was_restored_since(last_ms) {
+    if !is_outdated(ctx)? {
         return Ok(false);
     }
     for name in ACCOUNTS.names(ctx, ScanGuard::PointInTime)? {
         if let Some(mut account) = load_account(ctx, &name)? {
             let config = config::load(ctx)?;
             account.password.clear();
+            // The copy of a mount has no leases, so nothing would end the check-out.
+            if ctx.mount.original.is_some() && super::checkout::lease(ctx, &account)?.is_none() {
+                account.borrower = None;
+            }
             account.choose_again(ctx, &config)?;
             store_account(ctx, &name, &account)?;
         }

@@ -15,7 +15,7 @@ use super::x509::{
     RawName, Signer, authority_key_id, encoded, extension, own_key_id, raw_subject, serial_number,
     time,
 };
-use super::{JOB, request_ms};
+use super::{JOB, request_ms, request_stamp_ms};
 use der::Sequence;
 use der::asn1::Uint;
 use holdfast_contract::{
@@ -425,6 +425,13 @@ fn try_build(
     write(ctx, Kind::Delta, publisher, &BTreeMap::new())
 }
 
+/// Lost history can contain lists with higher numbers than the stored one. From then on, numbers follow the cluster's
+/// milliseconds, which pass faster than lists are built.
+fn lowest_number(ctx: &Context<'_>) -> Option<u64> {
+    ctx.history_lost_ms()
+        .filter(|at_ms| at_ms + STAMP_AHEAD_MS_MAX >= ctx.mount.created_ms)
+}
+
 /// Signs and stores a list. Returns a warning if the issuer's hardware security module cannot sign.
 fn write(
     ctx: &mut Context<'_>,
@@ -442,7 +449,8 @@ fn write(
     // Both kinds share one sequence of numbers (RFC 5280, section 5.2.3).
     let (complete, delta) = (number_of(Kind::Complete)?, number_of(Kind::Delta)?);
     let mut head = Head {
-        number: complete.max(delta) + 1,
+        number: (complete.max(delta) + 1)
+            .max(lowest_number(ctx).map_or(0, |lowest| lowest.max(request_stamp_ms(ctx)))),
         built_ms: now_ms,
         next_ms: now_ms + seconds(&config::load(ctx)?.crl.expiry) * 1000,
         parts: 0,
@@ -553,7 +561,9 @@ pub(super) fn maintain(ctx: &mut Context<'_>, crl: &CrlConfig) -> Result<bool, R
         let end_ms = ctx
             .txn
             .load::<Head>(&name)?
-            .filter(|head| !head.predates_correction(ctx))
+            .filter(|head| {
+                !head.predates_correction(ctx) && Some(head.number) >= lowest_number(ctx)
+            })
             .map_or(0, |head| head.next_ms);
         let name = Kind::Delta.name(ctx, &publisher.signer);
         let built_ms = ctx.txn.load::<Head>(&name)?.map_or(0, |head| head.built_ms);

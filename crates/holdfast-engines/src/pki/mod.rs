@@ -86,8 +86,12 @@ const SOON: Duration = Duration::from_secs(1);
 /// The date of a request, in milliseconds since the Unix epoch. All its evaluations get the same, because certificates,
 /// revocation lists and OCSP responses contain it, and a lookup may sign them.
 fn request_ms(ctx: &mut Context<'_>) -> Result<u64, Refusal> {
-    let stamp_ms = *ctx.once("time", |txn| txn.stamp_ms());
+    let stamp_ms = request_stamp_ms(ctx);
     Ok(ctx.txn.checked_date(stamp_ms)?.unix_ms())
+}
+
+fn request_stamp_ms(ctx: &mut Context<'_>) -> u64 {
+    *ctx.once("time", |txn| txn.stamp_ms())
 }
 
 /// The date of a revocation, which is recorded also while the date is unknown.

@@ -177,10 +177,10 @@ impl Rotation {
         };
     }
 
-    /// Whether a snapshot was restored since the last change. The other system may then have a newer credential.
+    /// Whether history was lost since the last change. The other system may then have a newer credential.
     fn is_outdated(&self, ctx: &Context<'_>) -> bool {
         let changed_ms = self.changed_ms.max(self.changed_before_ms);
-        changed_ms > 0 && ctx.txn.was_restored_since(changed_ms)
+        changed_ms > 0 && ctx.has_lost_history_since(changed_ms)
     }
 
     /// Whether the next secret is replacing the current one of the same account. After failures the next one is kept, because
@@ -229,6 +229,7 @@ impl Rotation {
             return unavailable("the credential could not be set yet; try again later");
         }
         if self.is_replaced() || self.is_outdated(ctx) {
+            ctx.mount.check_resumed()?;
             if ctx.txn.is_outbound_paused()? {
                 return unavailable(
                     "the credential may have been changed after the snapshot; it is rotated when an operator runs `holdfast operator resume`",

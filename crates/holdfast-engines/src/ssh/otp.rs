@@ -204,7 +204,7 @@ fn verify(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     // After a restore it is not known whether it was used.
     let found = found.filter(|found| {
         !ctx.txn
-            .predates_restore(found.after_restore, found.created_ms)
+            .may_have_lost_uses(found.after_restore, found.created_ms)
     });
     let found = found.ok_or_else(|| Refusal::Invalid("OTP not found".to_owned()))?;
     ctx.txn.delete(&name)?;

@@ -2,7 +2,7 @@
 
 use super::copy::{self, Copy, Status};
 use super::{ASSOCIATIONS_MAX, NAME, NAMESPACES_MAX, destination, root, source, used};
-use holdfast_barrier::{Calendar, Name, ScanGuard, Stored, Txn, TxnError};
+use holdfast_barrier::{Name, ScanGuard, Stored, Txn, TxnError};
 use holdfast_contract::{
     Call, Field, MountEntry, Object, Refusal, Reply, Route, SysContext, SysMethod, mounts,
 };
@@ -189,6 +189,11 @@ impl Association {
         self.error.is_empty() && self.copies.iter().all(is_settled)
     }
 
+    /// Whether history was lost since the last comparison, in which another value may have been synced.
+    pub(super) fn is_outdated(&self, txn: &Txn) -> bool {
+        self.updated_ms > 0 && txn.has_lost_history_since(self.updated_ms)
+    }
+
     /// Sets when to compare again.
     pub(super) fn schedule(&mut self, now_ms: u64) {
         self.updated_ms = now_ms;
@@ -203,7 +208,7 @@ impl Association {
     }
 
     /// The state of the copy that needs the most attention, in the words of Vault, and some of our own.
-    fn status(&self) -> &'static str {
+    fn status(&self, txn: &Txn) -> &'static str {
         let has = |status| self.copies.iter().any(|copy| copy.status == status);
         if self.ends {
             "DELETING"
@@ -215,7 +220,10 @@ impl Association {
             "DRIFTED"
         } else if has(Status::Failed) {
             "EXTERNAL_SERVICE_ERROR"
-        } else if self.copies.is_empty() && self.updated_ms == 0 || has(Status::Pending) {
+        } else if self.copies.is_empty() && self.updated_ms == 0
+            || has(Status::Pending)
+            || self.is_outdated(txn)
+        {
             "PENDING"
         } else if self.version == 0 || has(Status::Orphaned) {
             "ORPHANED"
@@ -224,9 +232,10 @@ impl Association {
         }
     }
 
-    fn show(&self, calendar: &Calendar, path: &str) -> Json {
+    fn show(&self, txn: &Txn, path: &str) -> Json {
         let status = |copy: &Copy| match copy.status {
             Status::Pending => "PENDING",
+            Status::Synced if self.is_outdated(txn) => "PENDING",
             Status::Synced => "SYNCED",
             Status::Drifted => "DRIFTED",
             Status::Conflict => "CONFLICT",
@@ -241,8 +250,8 @@ impl Association {
         json!({
             "accessor": self.accessor,
             "secret_name": self.path,
-            "sync_status": self.status(),
-            "updated_at": rfc3339_sortable(calendar.date(self.updated_ms)),
+            "sync_status": self.status(txn),
+            "updated_at": rfc3339_sortable(txn.date(self.updated_ms)),
             "path": path,
             "version": self.version,
             "error": self.error,
@@ -393,7 +402,7 @@ fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
             continue;
         };
         let key = format!("{}/{}", association.accessor, association.path);
-        associated.insert(key, association.show(ctx.txn.calendar(), &path));
+        associated.insert(key, association.show(ctx.txn, &path));
     }
     Ok(answer(&id, associated))
 }
@@ -429,7 +438,7 @@ fn set(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         store(ctx, &association)?;
     }
     let key = format!("{}/{path}", association.accessor);
-    let shown = association.show(ctx.txn.calendar(), &format!("{}{path}", mount.path));
+    let shown = association.show(ctx.txn, &format!("{}{path}", mount.path));
     Ok(Reply {
         again,
         reads: vec![source::read_of(ctx, &mount, &path)?],
@@ -463,7 +472,7 @@ fn remove(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     }
     forget(ctx, &association)?;
     let key = format!("{}/{path}", association.accessor);
-    let mut shown = association.show(ctx.txn.calendar(), &wanted);
+    let mut shown = association.show(ctx.txn, &wanted);
     shown["sync_status"] = "UNSYNCED".into();
     Ok(Reply {
         warnings,
@@ -505,7 +514,7 @@ fn destinations(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal>
             let id = format!("{}/{}", association.kind, association.destination);
             let shown = json!({
                 "type": association.kind, "name": association.destination,
-                "sync_status": association.status(), "updated_at": rfc3339_sortable(ctx.txn.date(association.updated_ms)),
+                "sync_status": association.status(ctx.txn), "updated_at": rfc3339_sortable(ctx.txn.date(association.updated_ms)),
             });
             found.insert(id, shown);
         }

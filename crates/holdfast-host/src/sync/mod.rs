@@ -96,7 +96,7 @@ pub fn due(txn: &mut Txn, namespace: NamespaceId) -> Result<Vec<Due>, TxnError> 
             let version = source::version(txn, namespace, secret);
             !association.ends && version.is_ok_and(|version| version != association.version)
         };
-        if association.due_ms <= now_ms || is_changed() {
+        if association.due_ms <= now_ms || is_changed() || association.is_outdated(txn) {
             due.push(Due {
                 namespace,
                 destination: (association.kind, association.destination),

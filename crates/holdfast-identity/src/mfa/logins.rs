@@ -87,7 +87,7 @@ pub fn resume(ctx: &mut SysContext<'_>, call: &Call) -> Result<Resumed, Refusal>
     // After a restore it is not known whether it was completed.
     if ctx
         .txn
-        .predates_restore(pending.after_restore, pending.due_ms - PATIENCE_MS)
+        .may_have_lost_uses(pending.after_restore, pending.due_ms - PATIENCE_MS)
     {
         return Err(unknown());
     }

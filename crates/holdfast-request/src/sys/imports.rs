@@ -225,6 +225,8 @@ fn put_mount(ctx: &mut SysContext<'_>, key: &str, data: &Json) -> Result<(), Ref
             let version = std::mem::replace(&mut entry.version, old.version.clone());
             (entry.id, entry.created_ms, entry.upgraded_ms) =
                 (old.id, old.created_ms, old.upgraded_ms);
+            (entry.generation, entry.history_lost_ms) = (old.generation, old.history_lost_ms);
+            (entry.original, entry.is_paused) = (old.original, old.is_paused);
             change_version(ctx, &mut entry, &version)?;
             return replace(ctx, &old, &entry);
         }

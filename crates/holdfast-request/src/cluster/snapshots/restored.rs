@@ -1,4 +1,4 @@
-//! Makes all jobs run after a snapshot was restored, or the clocks were corrected.
+//! Makes all jobs run after history was lost, or the clocks were corrected.
 //!
 //! The snapshot says when they run next, and what other systems contain. Both are outdated: the
 //! passwords of static roles, for example, may have been changed after it was saved. A correction
@@ -46,7 +46,7 @@ pub(crate) async fn run_repairs(base: &Base, leads: &(impl Fn() -> bool + Sync))
     }
 }
 
-/// Makes all jobs run now, if a snapshot was restored since this was last done.
+/// Makes all jobs run now, if history was lost since this was last done.
 ///
 /// Fails when a step could not be committed. The next call repeats all.
 pub(crate) async fn run_jobs_after_restore(base: &Base) -> Result<(), Refusal> {
@@ -79,7 +79,7 @@ fn has_old_jobs(base: &Base) -> Result<bool, Refusal> {
     let mut txn = base.begin_local()?;
     let last = txn.load::<Woken>(&name())?;
     let last_ms = last.map_or(0, |last| last.at_ms);
-    Ok(txn.was_restored_since(last_ms) || txn.calendar().changed_ms() > last_ms)
+    Ok(txn.has_lost_history_since(last_ms) || txn.calendar().changed_ms() > last_ms)
 }
 
 fn mounts_with_jobs(
