@@ -28,10 +28,11 @@ pub use routes::{
     OWN_TOKEN, POLICY_ROUTES, TOKENS, add_identity_policies, auth_reply, versioned_mounts,
 };
 pub use token::{
-    Budget, Created, Revoked, TOKEN_LEN, TokenRecord, authenticate, create_expiring_root_token,
-    create_login_token, create_mount_root, create_namespace_root, create_root_token,
-    create_root_token_as, create_wrapping_token, delete_marked as delete_marked_tokens,
-    expire as expire_token, find_wrapping_token, wrapped_name,
+    Budget, Created, RestoredTokenSweep, Revoked, TOKEN_LEN, TokenRecord, authenticate,
+    create_expiring_root_token, create_login_token, create_mount_root, create_namespace_root,
+    create_root_token, create_root_token_as, create_wrapping_token,
+    delete_marked as delete_marked_tokens, expire as expire_token, find_wrapping_token,
+    wrapped_name,
 };
 
 use holdfast_barrier::{Txn, TxnError};

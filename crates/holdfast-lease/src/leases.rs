@@ -370,3 +370,49 @@ pub fn read_next(
     )?;
     Ok(found.into_iter().map(|(_, lease)| lease).collect())
 }
+
+/// The owner of the leases that an entity's tokens had before a restore. An incident finds them there.
+#[must_use]
+pub fn entity_owner(entity_id: &str) -> String {
+    format!("entity {entity_id}")
+}
+
+/// Gives up to `limit` leases of a token to its entity, if it has one, and returns their number. They still end by `end_ms`.
+///
+/// # Errors
+/// As [`load`].
+pub fn pass_to_entity(
+    txn: &mut Txn,
+    token_key: &str,
+    entity_id: &str,
+    end_ms: u64,
+    limit: usize,
+) -> Result<usize, TxnError> {
+    let links = of_token(token_key);
+    let found = txn
+        .first_below(
+            &links,
+            limit,
+            ScanGuard::Mark("a restore has revoked the token"),
+        )?
+        .batch();
+    for segments in &found {
+        txn.delete(&links.clone().with_all(segments.iter().map(String::as_str)))?;
+        let (namespace, id) = linked(segments)?;
+        if txn.has_namespace(namespace)?
+            && let Some(lease) = load(txn, namespace, &id)?
+        {
+            let mut lease = Arc::unwrap_or_clone(lease);
+            lease.token_key = if entity_id.is_empty() {
+                String::new()
+            } else {
+                entity_owner(entity_id)
+            };
+            lease.last_ms = lease.last_ms.min(end_ms);
+            lease.expires_ms = lease.expires_ms.min(end_ms);
+            let due_ms = lease.due_ms.map(|due_ms| due_ms.min(end_ms));
+            store(txn, namespace, &mut lease, due_ms)?;
+        }
+    }
+    Ok(found.len())
+}

@@ -3,7 +3,7 @@
 
 use crate::cluster::Cluster;
 use holdfast_access::TokenRecord;
-use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
+use holdfast_barrier::{Name, STAMP_AHEAD_MS_MAX, ScanGuard, Txn, TxnError};
 use holdfast_contract::{Lease, mounts};
 use holdfast_types::{Class, NamespaceId};
 use std::collections::BTreeSet;
@@ -61,10 +61,15 @@ fn violations(txn: &mut Txn) -> Result<Vec<String>, TxnError> {
     let mut found = Vec::new();
     for (_, lease) in &leases {
         let id = format!("{}/{}", lease.mount, lease.path);
+        // These outlive the tokens that the restore has revoked.
+        let is_restored =
+            txn.was_restored_since(lease.issued_ms.saturating_sub(STAMP_AHEAD_MS_MAX));
         if !lease.token_key.is_empty() {
-            owners.push((format!("lease {id}"), lease.token_key.clone()));
+            if !is_restored || !lease.token_key.starts_with("entity ") {
+                owners.push((format!("lease {id}"), lease.token_key.clone()));
+            }
             expected.insert(format!("TokenLease {} {id}", lease.token_key));
-        } else if lease.expires_ms > txn.now_ms() {
+        } else if lease.expires_ms > txn.now_ms() && !is_restored {
             // No workload gets leases with batch tokens.
             found.push(format!("lease {id} is valid without a token"));
         }

@@ -22,6 +22,7 @@ mod keys;
 mod lifetime;
 mod record;
 mod renew;
+mod restored;
 mod revoke;
 mod text;
 
@@ -34,6 +35,7 @@ pub use create::{
 pub use expire::{delete_marked, expire};
 
 pub use record::TokenRecord;
+pub use restored::RestoredTokenSweep;
 pub use revoke::{Budget, Revoked};
 pub use text::TOKEN_LEN;
 

@@ -46,13 +46,17 @@ pub(crate) async fn run_repairs(base: &Base, leads: &(impl Fn() -> bool + Sync))
     }
 }
 
-/// Makes all jobs run now, if history was lost since this was last done.
+/// Makes all jobs run now, and deletes revoked tokens, if history was lost since this was last done.
 ///
 /// Fails when a step could not be committed. The next call repeats all.
 pub(crate) async fn run_jobs_after_restore(base: &Base) -> Result<(), Refusal> {
-    if !has_old_jobs(base)? {
-        return Ok(());
+    if has_old_jobs(base)? {
+        wake_all(base).await?;
     }
+    revived::delete_tokens(base).await
+}
+
+async fn wake_all(base: &Base) -> Result<(), Refusal> {
     for namespace in base.all_namespaces()? {
         for (mount, jobs) in mounts_with_jobs(base, namespace)? {
             let woken =

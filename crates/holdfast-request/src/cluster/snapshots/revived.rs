@@ -1,10 +1,11 @@
-//! Deletes the records of destroyed credentials that a restore has brought back.
+//! Deletes the records of destroyed credentials that a restore has brought back, and of the tokens that it has revoked.
 //!
-//! Only system rows deny them, and snapshots omit those. The leader deletes the records soon after a restore, and a node
+//! Only system rows deny the former, and snapshots omit those. The leader deletes the records soon after a restore, and a node
 //! that saves a snapshot first makes sure that this is done.
 
 use crate::base::Base;
-use holdfast_barrier::{Name, ScanGuard, TxnError};
+use holdfast_access::RestoredTokenSweep;
+use holdfast_barrier::{HmacPurpose, Name, ScanGuard, TxnError};
 use holdfast_contract::{MountEntry, Refusal, mounts};
 use holdfast_types::{Class, NamespaceId};
 
@@ -72,6 +73,30 @@ async fn delete_in(base: &Base, namespace: NamespaceId, mount: &MountEntry) -> R
                 }
             }
             next = (paths.len() == AT_ONCE).then_some(cursor);
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+/// Marks the tokens from before the last restore for deletion, unless that was done.
+pub(super) async fn delete_tokens(base: &Base) -> Result<(), Refusal> {
+    let swept = Name::new(NamespaceId::ROOT, Class::Config).with("restored tokens");
+    let mut txn = base.begin_local()?;
+    let id = txn.hmac(HmacPurpose::RESTORED_TOKENS, &[]);
+    let mut is_done =
+        !txn.was_restored_since(0) || txn.get(&swept)?.is_some_and(|last| *last == id);
+    drop(txn);
+    let mut sweep = RestoredTokenSweep::default();
+    while !is_done {
+        let start = sweep.clone();
+        base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+            sweep.clone_from(&start);
+            is_done = sweep.step(txn)?;
+            if is_done {
+                txn.put(&swept, id.to_vec().into())?;
+            }
             Ok(())
         })
         .await?;

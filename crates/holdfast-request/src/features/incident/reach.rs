@@ -145,7 +145,8 @@ fn leases_of(
 ) -> Result<Bounded<Vec<LeakedLease>>, Refusal> {
     let (mut shown, mut is_all) = (Vec::new(), true);
     let mut known: BTreeMap<(NamespaceId, MountId), Option<(String, String)>> = BTreeMap::new();
-    for key in credential.tokens.keys() {
+    let restored = leases::entity_owner(&credential.id);
+    for key in credential.tokens.keys().chain([&restored]) {
         let left = LEASES_MAX - shown.len();
         for (namespace, id) in leases::some_of_token(ctx.txn, key, left)?.reported(&mut is_all) {
             let place = (namespace, id.mount);
