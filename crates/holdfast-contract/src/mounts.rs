@@ -420,6 +420,20 @@ pub fn by_id(
     })
 }
 
+/// Whether the auth method of an alias is disabled. A migration can have passed its accessor to another mount.
+///
+/// # Errors
+/// As [`find`].
+pub fn is_disabled(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    id: MountId,
+    accessor: &str,
+) -> Result<bool, TxnError> {
+    let place = txn.load::<Place>(&place_name(namespace, id))?;
+    Ok(matches!(place.as_deref(), Some(Place::Removed(entry)) if entry.accessor == accessor))
+}
+
 /// Whether a namespace has mounts that are not built in. Removed mounts count until their data is deleted.
 ///
 /// # Errors
@@ -611,7 +625,10 @@ pub fn relocate(
 }
 
 /// Checks that a new mount at a path is not nested with another one.
-fn check_free(txn: &mut Txn, namespace: NamespaceId, path: &str) -> Result<(), Refusal> {
+///
+/// # Errors
+/// [`Refusal::Invalid`] when the path is in use.
+pub fn check_free(txn: &mut Txn, namespace: NamespaceId, path: &str) -> Result<(), Refusal> {
     let canon = CanonPath::parse(path).map_err(|why| Refusal::field("path", &why.to_string()))?;
     if canon.segments().count() > MOUNT_SEGMENTS_MAX {
         return Err(Refusal::field("path", "has too many segments for a mount"));
@@ -676,6 +693,18 @@ pub fn remove(txn: &mut Txn, namespace: NamespaceId, entry: &MountEntry) -> Resu
     change_generation(txn, namespace)?;
     txn.delete(&entry_name(namespace, &entry.path))?;
     unmark_imported(txn, namespace, &entry.accessor)?;
+    store_removed(txn, namespace, entry)
+}
+
+/// Stores the entry of a mount that is at no path.
+///
+/// # Errors
+/// As [`find`].
+pub fn store_removed(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    entry: &MountEntry,
+) -> Result<(), TxnError> {
     txn.store(
         &place_name(namespace, entry.id),
         &Place::Removed(Box::new(entry.clone())),

@@ -2,15 +2,17 @@
 
 use crate::input::{
     AFTER, ID, LIMIT, auth_mount, check_name, keys_with_info, map, metadata, namespace_text,
-    new_subject, page, public, show_inert, text, update_inert,
+    new_subject, page_of, public, show_inert, text, update_inert,
 };
-use crate::store::{Entity, Group, Record, Store, StoredAlias, name_taken};
+use crate::store::{Entity, Group, Id, Record, Store, StoredAlias, name_taken};
+use holdfast_barrier::ScanGuard;
 use holdfast_contract::{
     Call, Field, FieldKind, InertFields, Method, Object, Refusal, Reply, Route, SysContext,
     SysMethod, join, mounts,
 };
 use holdfast_types::rfc3339;
 use serde_json::{Value as Json, json};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 const ALIAS_NAME: Field = public(
@@ -244,6 +246,9 @@ fn find<T: Record>(store: &mut Store<'_>, id: &str) -> Result<Option<(Arc<T>, us
 }
 
 fn read<T: Record>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
+    Store::of(ctx)
+        .by_visible_alias::<T>(call.param("id"))?
+        .ok_or(Refusal::NotFound)?;
     let found = find::<T>(&mut Store::of(ctx), call.param("id"))?;
     let (owner, at) = found.ok_or(Refusal::NotFound)?;
     let subject = owner.subject();
@@ -251,9 +256,27 @@ fn read<T: Record>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refus
 }
 
 fn list<T: Record>(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut store = Store::of(ctx);
+    let store = Store::of(ctx);
     let names = store.names::<T>("-alias");
-    let keys = page(&mut store, call, &names)?;
+    let all = store.txn.list(&names, ScanGuard::PointInTime)?;
+    let mut ids: BTreeSet<String> = all.into_iter().map(|child| child.segment).collect();
+    for mount in mounts::removed(ctx.txn, ctx.namespace)?
+        .iter()
+        .filter(|mount| mount.is_auth())
+    {
+        let logins = Store::of(ctx).names::<T>("-login").with(&mount.accessor);
+        for (_, Id(owner)) in ctx.txn.read_all_below(&logins, ScanGuard::PointInTime)? {
+            let owner = ctx.unverified(|ctx| Ok(Store::of(ctx).get::<T>(&owner)?))?;
+            for alias in owner
+                .iter()
+                .flat_map(|owner| &owner.subject().aliases)
+                .filter(|alias| alias.mount == mount.id)
+            {
+                ids.remove(&alias.id);
+            }
+        }
+    }
+    let keys = page_of(ids.into_iter().collect(), call);
     keys_with_info(keys, |id| match find::<T>(&mut Store::of(ctx), id)? {
         Some((owner, at)) => {
             let subject = owner.subject();

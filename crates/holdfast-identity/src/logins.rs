@@ -185,6 +185,7 @@ fn identity(store: &mut Store<'_>, entity: &Entity) -> Result<Arc<Identity>, Ref
     policies.retain(|policy| policy != "root");
     policies.sort_unstable();
     policies.dedup();
+    let aliases = store.visible_aliases(subject)?;
     let alias = |alias| store.alias_of_identity(alias);
     let group = |group: &Arc<Group>| holdfast_contract::Group {
         id: group.subject.id.clone(),
@@ -195,11 +196,7 @@ fn identity(store: &mut Store<'_>, entity: &Entity) -> Result<Arc<Identity>, Ref
         id: subject.id.clone(),
         name: subject.name.clone(),
         metadata: subject.metadata.clone(),
-        aliases: subject
-            .aliases
-            .iter()
-            .map(alias)
-            .collect::<Result<_, _>>()?,
+        aliases: aliases.into_iter().map(alias).collect::<Result<_, _>>()?,
         groups: groups.values().map(group).collect(),
         policies,
     }))

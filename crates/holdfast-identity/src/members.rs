@@ -29,6 +29,9 @@ fn directory(store: &Store<'_>, group: &Group) -> Name {
 
 /// The IDs of the members, sorted.
 pub(crate) fn all(store: &mut Store<'_>, group: &Group) -> Result<Vec<String>, TxnError> {
+    if store.has_hidden_members(group)? {
+        return Ok(Vec::new());
+    }
     let name = directory(store, group);
     let record = store.names::<Group>("").with(&group.subject.id);
     let found = store.txn.list(&name, ScanGuard::Row(&record))?;
@@ -36,6 +39,9 @@ pub(crate) fn all(store: &mut Store<'_>, group: &Group) -> Result<Vec<String>, T
 }
 
 pub(crate) fn count(store: &mut Store<'_>, group: &Group) -> Result<usize, TxnError> {
+    if store.has_hidden_members(group)? {
+        return Ok(0);
+    }
     let name = directory(store, group);
     store.txn.count_below(&name, ScanGuard::PointInTime)
 }

@@ -149,7 +149,7 @@ pub(crate) fn look_up<T: Managed>(ctx: &mut SysContext<'_>, call: &Call) -> Resu
     } else if let Some(name) = text(call, "name") {
         Store::of(ctx).by_name(name)?
     } else if let Some(id) = text(call, "alias_id") {
-        Store::of(ctx).by_alias_id(id)?
+        Store::of(ctx).by_visible_alias(id)?
     } else if let (Some(name), Some(accessor)) = (alias_name, accessor) {
         match input::auth_mount(ctx, accessor)? {
             Some(mount) => Store::of(ctx).by_alias(accessor, &mount.kind, name)?,
@@ -172,9 +172,9 @@ pub(crate) fn show_aliases<T: Record>(
     record: &T,
     ctx: &mut SysContext<'_>,
 ) -> Result<Vec<Object>, Refusal> {
-    let subject = record.subject();
-    let aliases = subject.aliases.iter();
-    aliases
+    Store::of(ctx)
+        .visible_aliases(record.subject())?
+        .into_iter()
         .map(|alias| aliases::show(ctx, record, alias))
         .collect()
 }

@@ -427,10 +427,48 @@ impl<'a> Store<'a> {
     pub(crate) fn direct_groups(&mut self, entity: &Entity) -> Result<Vec<Arc<Group>>, TxnError> {
         let mut groups = Vec::new();
         for membership in &entity.groups {
-            let group = self.get::<Group>(&membership.group)?;
-            groups.extend(group.filter(|group| group.generation == membership.generation));
+            if let Some(group) = self.get::<Group>(&membership.group)?
+                && group.generation == membership.generation
+                && !self.has_hidden_members(&group)?
+            {
+                groups.push(group);
+            }
         }
         Ok(groups)
+    }
+
+    /// The aliases of a disabled auth method are kept until it is purged, but are neither shown nor grant anything.
+    pub(crate) fn visible_aliases<'s>(
+        &mut self,
+        subject: &'s Subject,
+    ) -> Result<Vec<&'s StoredAlias>, TxnError> {
+        let mut visible = Vec::new();
+        for alias in &subject.aliases {
+            if !mounts::is_disabled(self.txn, self.namespace, alias.mount, &alias.accessor)? {
+                visible.push(alias);
+            }
+        }
+        Ok(visible)
+    }
+
+    /// Whether a disabled auth method has reported the group's members.
+    pub(crate) fn has_hidden_members(&mut self, group: &Group) -> Result<bool, TxnError> {
+        Ok(self.visible_aliases(&group.subject)?.len() < group.subject.aliases.len())
+    }
+
+    /// Like [`Store::by_alias_id`], unless the alias is hidden.
+    pub(crate) fn by_visible_alias<T: Record>(
+        &mut self,
+        id: &str,
+    ) -> Result<Option<Arc<T>>, TxnError> {
+        let Some(owner) = self.by_alias_id::<T>(id)? else {
+            return Ok(None);
+        };
+        let is_visible = self
+            .visible_aliases(owner.subject())?
+            .iter()
+            .any(|alias| alias.id == id);
+        Ok(is_visible.then_some(owner))
     }
 
     /// These groups and all that contain them, by id.
