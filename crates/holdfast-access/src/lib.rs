@@ -36,13 +36,14 @@ pub use token::{
 };
 
 use holdfast_barrier::{Txn, TxnError};
-use holdfast_types::{MountId, NamespaceId};
+use holdfast_contract::MountEntry;
+use holdfast_types::NamespaceId;
 
 /// Revokes all tokens that an auth method issued.
 ///
 /// # Errors
 /// When the state cannot be read, or the transaction is too large.
-pub fn revoke_mount_tokens(txn: &mut Txn, mount: MountId) -> Result<(), TxnError> {
+pub fn revoke_mount_tokens(txn: &mut Txn, mount: &MountEntry) -> Result<(), TxnError> {
     token::revoke(txn, &token::mount_anchor(mount))
 }
 

@@ -11,10 +11,10 @@ use crate::token::{
     revoke, token_key, tokens_name, user_anchor, validate,
 };
 use holdfast_barrier::{Bounded, ScanGuard, Txn, TxnError};
-use holdfast_contract::{Refusal, Reply, SysContext};
+use holdfast_contract::{MountEntry, Refusal, Reply, SysContext};
 use holdfast_lease::limits::role_of;
+use holdfast_types::NamespaceId;
 use holdfast_types::limits::TOKEN_DEPTH_MAX;
-use holdfast_types::{MountId, NamespaceId};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ const PAGE: usize = 1_000;
 ///
 /// # Errors
 /// When the state cannot be read, or the transaction is too large.
-pub fn revoke_user(txn: &mut Txn, mount: MountId, alias: &str) -> Result<(), TxnError> {
+pub fn revoke_user(txn: &mut Txn, mount: &MountEntry, alias: &str) -> Result<(), TxnError> {
     revoke(txn, &user_anchor(mount, alias))
 }
 
@@ -189,7 +189,11 @@ pub fn search_once(
 ///
 /// # Errors
 /// When the state cannot be read.
-pub fn count_issued(txn: &mut Txn, mount: MountId, role: Option<&str>) -> Result<u64, TxnError> {
+pub fn count_issued(
+    txn: &mut Txn,
+    mount: &MountEntry,
+    role: Option<&str>,
+) -> Result<u64, TxnError> {
     let Some(role) = role else {
         let issued = children_name(&mount_anchor(mount));
         let (mut count, mut cursor) = (0, Vec::new());
@@ -210,7 +214,7 @@ pub fn count_issued(txn: &mut Txn, mount: MountId, role: Option<&str>) -> Result
         let page =
             txn.read_below::<TokenRecord>(&tokens_name(), &mut cursor, PAGE, ScanGuard::SoftLimit)?;
         let issuers = page.iter().filter_map(|(_, record)| record.issuer.as_ref());
-        let issued = issuers.filter(|issuer| issuer.mount == mount && role_of(issuer) == role);
+        let issued = issuers.filter(|issuer| issuer.mount == mount.id && role_of(issuer) == role);
         count += u64::try_from(issued.count()).unwrap_or(u64::MAX);
         if page.len() < PAGE {
             break;

@@ -102,12 +102,12 @@ impl Host for MountHost<'_> {
 
     fn create_user_anchor(&mut self, alias: &str) -> Result<(), Refusal> {
         require(self.0.mount.is_auth())?;
-        tokens::create_user_root(self.0.txn, self.0.namespace, self.0.mount.id, alias)
+        tokens::create_user_root(self.0.txn, self.0.namespace, self.0.mount, alias)
     }
 
     fn revoke_user_tokens(&mut self, alias: &str) -> Result<(), Refusal> {
         require(self.0.mount.is_auth())?;
-        Ok(tokens::revoke_user(self.0.txn, self.0.mount.id, alias)?)
+        Ok(tokens::revoke_user(self.0.txn, self.0.mount, alias)?)
     }
 
     fn update_groups(&mut self, alias: &str, groups: &[String]) -> Result<(), Refusal> {

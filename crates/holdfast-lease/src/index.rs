@@ -42,6 +42,11 @@ pub enum Expiring {
         /// Mount id and the segments below [`holdfast_contract::Context::root`], joined by `/`.
         id: String,
     },
+    /// The data of a mount that is at no path.
+    Purge {
+        /// The mount's id.
+        id: String,
+    },
     /// A kind that only newer versions know. This version postpones the entry and never deletes it.
     Other {
         /// The kind's tag.
@@ -56,6 +61,7 @@ const LEASE: &str = "lease";
 const JOB: &str = "job";
 const LOCKOUT: &str = "lockout";
 const POLICY: &str = "policy";
+const PURGE: &str = "purge";
 const RECORDS: &str = "records";
 
 impl Expiring {
@@ -67,6 +73,7 @@ impl Expiring {
             Self::Lockout { id } => (LOCKOUT, id),
             Self::Policy { name } => (POLICY, name),
             Self::Records { id } => (RECORDS, id),
+            Self::Purge { id } => (PURGE, id),
             Self::Other { tag, id } => (tag, id),
         }
     }
@@ -79,6 +86,7 @@ impl Expiring {
             LOCKOUT => Self::Lockout { id },
             POLICY => Self::Policy { name: id },
             RECORDS => Self::Records { id },
+            PURGE => Self::Purge { id },
             _ => Self::Other { tag, id },
         }
     }

@@ -20,9 +20,6 @@ use serde::{Deserialize, Serialize};
 
 /// Number of leases whose paths are decrypted at once.
 const PAGE: usize = 1_000;
-/// Maximum number of lease count quotas deleted in the transaction that disables their mount. The
-/// rest are deleted later with the mount's other data.
-const LIMITS_MAX: usize = 1_000;
 
 /// The leases that a limit counts, within a namespace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -250,20 +247,6 @@ fn list_path(
         return txn.delete(&name);
     }
     txn.store(&name, &paths)
-}
-
-/// Removes all limits of a mount.
-///
-/// # Errors
-/// As [`get`].
-pub fn forget_mount(txn: &mut Txn, namespace: NamespaceId, mount: MountId) -> Result<(), TxnError> {
-    let limits = of_mount(namespace, mount);
-    txn.delete_below(
-        &limits,
-        LIMITS_MAX,
-        ScanGuard::Tolerated("it is deleted with the mount's other data"),
-    )
-    .map(drop)
 }
 
 /// The number of existing leases. Does not count the tokens of auth methods.

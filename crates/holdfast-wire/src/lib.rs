@@ -6,6 +6,7 @@
 mod cluster;
 mod incidents;
 mod nodes;
+pub mod undo;
 
 pub use cluster::{
     AffectedRule, AuditDevice, CeremonyOverview, CreateUpdateStatus, CustodyCounts, FailingLeases,

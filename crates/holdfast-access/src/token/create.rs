@@ -12,8 +12,8 @@ use holdfast_barrier::{Name, Txn, TxnError};
 use holdfast_contract::{Issuer, Login, MountEntry, MountTokenType, Refusal, TokenType};
 use holdfast_lease::limits::{self, Counted};
 use holdfast_lease::{Expiring, schedule};
+use holdfast_types::NamespaceId;
 use holdfast_types::limits::{TOKEN_BYTES_MAX, TOKEN_DEPTH_MAX};
-use holdfast_types::{MountId, NamespaceId};
 use zeroize::Zeroizing;
 
 /// A token to create. Policies and lifetime are final: see [`super::child_policies`] and [`Lifetime::plan`].
@@ -192,13 +192,13 @@ fn random_token(txn: &Txn) -> Zeroizing<String> {
 pub fn create_mount_root(
     txn: &mut Txn,
     namespace: NamespaceId,
-    mount: MountId,
+    mount: &MountEntry,
 ) -> Result<(), TxnError> {
     let parent = namespace_anchor(namespace);
     store_anchor(txn, namespace, &mount_anchor(mount), parent, 0)
 }
 
-/// Creates the anchor of one user of an auth mount. The user's later tokens descend from it, so [`crate::tokens::revoke_user`]
+/// Creates the anchor of one user of an auth mount, unless it exists. The user's later tokens descend from it, so [`crate::tokens::revoke_user`]
 /// revokes them all with one write, also batch tokens.
 ///
 /// # Errors
@@ -206,11 +206,14 @@ pub fn create_mount_root(
 pub fn create_user_root(
     txn: &mut Txn,
     namespace: NamespaceId,
-    mount: MountId,
+    mount: &MountEntry,
     alias: &str,
 ) -> Result<(), Refusal> {
     let key = user_anchor(mount, alias);
-    if load(txn, &key)?.is_some() {
+    if let Some(known) = load(txn, &key)? {
+        if known.state == State::Live {
+            return Ok(());
+        }
         let text = "former tokens with this name are being deleted: try again in some seconds";
         return Err(Refusal::Unavailable(text.to_owned()));
     }
@@ -224,11 +227,15 @@ pub fn create_user_root(
 }
 
 /// The parent of the tokens of a login.
-pub(super) fn login_anchor(txn: &mut Txn, issuer: &Issuer) -> Result<String, TxnError> {
-    let own = user_anchor(issuer.mount, &issuer.alias);
+pub(super) fn login_anchor(
+    txn: &mut Txn,
+    mount: &MountEntry,
+    issuer: &Issuer,
+) -> Result<String, TxnError> {
+    let own = user_anchor(mount, &issuer.alias);
     Ok(match load(txn, &own)? {
         Some(_) => own,
-        None => mount_anchor(issuer.mount),
+        None => mount_anchor(mount),
     })
 }
 
@@ -330,7 +337,7 @@ pub fn create_login_token(
         batch,
         namespace,
         role: String::new(),
-        parent: Some(login_anchor(txn, &issuer)?),
+        parent: Some(login_anchor(txn, mount, &issuer)?),
         policies,
         meta: login.metadata,
         display_name: login.display_name,

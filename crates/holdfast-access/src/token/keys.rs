@@ -6,8 +6,8 @@
 use super::imported::spelling;
 use super::record::{AccessorRecord, TokenRecord};
 use holdfast_barrier::{HmacPurpose, Name, ScanGuard, Txn, TxnError};
-use holdfast_contract::mounts::{self, CUBBYHOLE};
-use holdfast_types::{Class, MountId, NamespaceId};
+use holdfast_contract::mounts::{self, CUBBYHOLE, MountEntry};
+use holdfast_types::{Class, NamespaceId};
 use std::sync::Arc;
 
 /// The keyed hash of a token, hexadecimal. The token itself is never stored.
@@ -59,13 +59,17 @@ pub(crate) fn child_name(parent: &str, child: &str) -> Name {
     children_name(parent).with(child)
 }
 
-/// The key of the anchor of an auth mount: the parent record of all tokens that the mount issued.
-pub(crate) fn mount_anchor(mount: MountId) -> String {
-    format!("mount {mount}")
+/// The key of the anchor of an auth mount: the parent record of all tokens that the mount issued. Batch tokens are not
+/// stored and only name it, so an undeleted mount must not have the same one.
+pub(crate) fn mount_anchor(mount: &MountEntry) -> String {
+    match mount.generation {
+        0 => format!("mount {}", mount.id),
+        generation => format!("mount {}#{generation}", mount.id),
+    }
 }
 
 /// The key of the anchor of one user of an auth mount, if the auth method has made one.
-pub(crate) fn user_anchor(mount: MountId, alias: &str) -> String {
+pub(crate) fn user_anchor(mount: &MountEntry, alias: &str) -> String {
     format!("{} {alias}", mount_anchor(mount))
 }
 

@@ -429,6 +429,7 @@ fn renew(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
 fn login(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     let client = ctx.client;
     let (name, device) = known(ctx, &Presented::by(client)?)?;
+    keep_revocable(ctx, &name)?;
     let last = last_login(ctx, &name);
     let at_ms = ctx.stamp_ms();
     let before = ctx.txn.load::<LastRead>(&last)?;
@@ -472,7 +473,19 @@ fn renew_login(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, 
 /// Another device may have got the name since.
 fn resume_login(ctx: &mut Context<'_>, login: &Login) -> Result<bool, Refusal> {
     let device = load(ctx, &login.alias)?;
-    Ok(device.is_some_and(|device| device.key == login.proof))
+    let is_same = device.is_some_and(|device| device.key == login.proof);
+    if is_same {
+        keep_revocable(ctx, &login.alias)?;
+    }
+    Ok(is_same)
+}
+
+/// Disabling the mount has deleted the anchor by which revoking a device finds its tokens.
+fn keep_revocable(ctx: &mut Context<'_>, name: &str) -> Result<(), Refusal> {
+    if ctx.mount.generation == 0 {
+        return Ok(());
+    }
+    ctx.host().create_user_anchor(name)
 }
 
 fn revoke(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

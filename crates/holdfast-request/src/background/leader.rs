@@ -9,7 +9,7 @@
 //! has to wait, such as the leases of a system that does not answer, delays nothing else. Work that
 //! `base::outbound` or `base::migration` holds back waits in the same way.
 
-use super::{failures, stranded_leases, sync};
+use super::{failures, retained, stranded_leases, sync};
 use crate::background::jobs;
 use crate::background::removal;
 use crate::base::Base;
@@ -279,6 +279,7 @@ fn handle_due_entries(
                 }
             }
             Expiring::Lockout { id } => lockout::expire(txn, namespace, id, *at_ms)?,
+            Expiring::Purge { id } => retained::expire(txn, namespace, id, *at_ms)?,
             Expiring::Policy { name } => {
                 holdfast_access::policies::expire(txn, namespace, name, *at_ms)?;
             }

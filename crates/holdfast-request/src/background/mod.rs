@@ -5,5 +5,6 @@ pub(crate) mod jobs;
 pub(crate) mod leader;
 pub(crate) mod read_times;
 pub(crate) mod removal;
+pub(crate) mod retained;
 mod stranded_leases;
 mod sync;

@@ -1,14 +1,15 @@
-//! Removes mounts and namespaces: revokes their leases and tokens, then deletes their data.
+//! Removes mounts and namespaces: revokes their leases and tokens, then deletes their data unless it is `retained`.
 //!
 //! The mount's path can be reused at once. The mount's entry is kept until all data is deleted,
 //! because lease revocation needs its settings. This can take long if another system does not
 //! answer, so all removed mounts and namespaces get their turn.
 
+use super::retained;
 use crate::features::anomalies::profiles_of_mount;
-use crate::features::quotas;
+use crate::features::quotas::{self, of_mount::HiddenQuotas};
 use crate::seal::keyring;
 use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
-use holdfast_contract::{MountEntry, Namespace, mounts, namespaces};
+use holdfast_contract::{MountEntry, Namespace, Refusal, SysContext, mounts, namespaces};
 use holdfast_lease::{jobs, leases};
 use holdfast_types::{Class, MountId, NamespaceId};
 use zeroize::Zeroizing;
@@ -61,14 +62,37 @@ pub(crate) fn begin(
     txn: &mut Txn,
     namespace: NamespaceId,
     mount: &MountEntry,
-) -> Result<(), TxnError> {
+) -> Result<HiddenQuotas, TxnError> {
     mounts::remove(txn, namespace, mount)?;
     jobs::remove(txn, namespace, mount.id)?;
-    quotas::follow_mount(txn, namespace, mount, None)?;
     if mount.is_auth() {
-        holdfast_access::revoke_mount_tokens(txn, mount.id)?;
+        holdfast_access::revoke_mount_tokens(txn, mount)?;
     }
-    txn.put(&entry(namespace, mount.id), Zeroizing::new(Vec::new()))
+    enqueue(txn, namespace, mount.id)?;
+    quotas::of_mount::hide(txn, namespace, mount)
+}
+
+pub(super) fn enqueue(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    mount: MountId,
+) -> Result<(), TxnError> {
+    txn.put(&entry(namespace, mount), Zeroizing::default())
+}
+
+/// Puts a retained mount that has no leases at its path, and makes its jobs due.
+pub(crate) fn undo(
+    ctx: &mut SysContext<'_>,
+    namespace: NamespaceId,
+    mount: &MountEntry,
+) -> Result<(), Refusal> {
+    retained::set(ctx.txn, namespace, mount.id, None)?;
+    ctx.txn.delete(&entry(namespace, mount.id))?;
+    mounts::add(ctx.txn, namespace, mount)?;
+    if mount.is_auth() {
+        holdfast_access::create_mount_root(ctx.txn, namespace, mount)?;
+    }
+    super::jobs::run_now(ctx, namespace, mount)
 }
 
 /// Removes a namespace from its path and revokes its tokens. [`namespaces_step`] does the rest.
@@ -126,8 +150,15 @@ pub(crate) fn namespaces_step(txn: &mut Txn, turn: &mut Turn) -> Result<bool, Tx
 
 /// Revokes the leases of a mount, then deletes its data. Returns whether anything was done.
 fn mount_step(txn: &mut Txn, namespace: NamespaceId, mount: MountId) -> Result<bool, TxnError> {
+    if let Some((_, false)) = mounts::by_id(txn, namespace, mount)? {
+        return Err(TxnError::Invariant(
+            "it deletes the data of an enabled mount",
+        ));
+    }
     if !leases::exist(txn, namespace, mount, REMOVED)? {
-        if !remove_aliases(txn, namespace, mount)? {
+        if retained::load(txn, namespace, mount)?.is_some() {
+            txn.delete(&entry(namespace, mount))?;
+        } else if !remove_aliases(txn, namespace, mount)? {
             delete_data(txn, namespace, mount)?;
         }
         return Ok(true);
@@ -150,6 +181,7 @@ fn namespace_step(txn: &mut Txn, namespace: NamespaceId) -> Result<bool, TxnErro
         }
         return Ok(true);
     }
+    retained::purge_some(txn, namespace)?;
     let all = mounts::all(txn, namespace)?;
     for mount in all.iter().filter(|mount| !mount.is_builtin()) {
         begin(txn, namespace, mount)?;

@@ -3,10 +3,10 @@
 //! - The settings are an encrypted record, because a host without keys can write system rows. Each node keeps a copy of
 //!   what it last read, for the time in which it is sealed.
 //! - They describe the network around the running cluster, so those in a snapshot are never used. After a restore, the
-//!   nodes put their copies back. `base/create_update.rs` has the exception.
+//!   nodes put their copies back. `base/create_update.rs` and `base/mount_retention.rs` have the exceptions.
 
 use super::members::check_tls_names;
-use crate::base::{Base, create_update};
+use crate::base::{Base, create_update, mount_retention};
 use holdfast_barrier::{FormatGate, HmacPurpose, Name, Stored, Txn, TxnError};
 use holdfast_connectors::outbound::Network;
 use holdfast_contract::fields::public;
@@ -46,6 +46,7 @@ pub(crate) static ROUTES: &[Route] = &[Route::new(
         public("read_lease_holders", FieldKind::IntegerList, "IDs of the nodes that hold read leases. Without IDs and regions, all do."),
         public("read_lease_regions", FieldKind::TextList, "Regions whose nodes hold read leases."),
         public(create_update::SETTING, FieldKind::Boolean, "Require the same one of `create` and `update` as Vault. `sys/migration` lists the policies that turning it on affects."),
+        public(mount_retention::SETTING, FieldKind::Duration, "How long a mount that is disabled from now on can be undeleted. 0 erases its data at once."),
         public("allow_lockout", FieldKind::Boolean, "Make the change although the node would then reject this request. It is not stored."),
         public("unset", FieldKind::TextList, "Names of settings to remove, so that each node's configuration file decides."),
     ],
@@ -141,7 +142,7 @@ impl ClusterSettings {
         let mut changes: Vec<(&str, _)> =
             given.map(|(name, value)| (name, value.to_json())).collect();
         for name in fields.texts("unset").unwrap_or_default() {
-            let text = "must name settings such as tls_names or read_leases, other than display_name and vault_create_update, that this request does not set";
+            let text = "must name settings such as tls_names or read_leases, other than display_name, deleted_mount_retention and vault_create_update, that this request does not set";
             let default = defaults.get(name).filter(|_| !fields.has(name));
             changes.push((
                 name,
@@ -315,25 +316,22 @@ pub(crate) fn display_name(fields: &Fields) -> Result<Option<&str>, Refusal> {
     Err(Refusal::field("display_name", &text))
 }
 
-fn shown(settings: &ClusterSettings, display_name: &str, as_vault: bool) -> Reply {
+fn shown(txn: &mut Txn, settings: &ClusterSettings, display_name: &str) -> Result<Reply, Refusal> {
     let mut shown = json!(settings);
+    shown[mount_retention::SETTING] = mount_retention::seconds(txn)?.into();
     // Clients write back what they have read, and a list that is null would then be set to an empty one.
     if let Some(all) = shown.as_object_mut() {
         all.retain(|_, value| !value.is_null());
     }
     shown["display_name"] = display_name.into();
-    shown[create_update::SETTING] = as_vault.into();
-    Reply::json(shown)
+    shown[create_update::SETTING] = create_update::is_as_vault(txn)?.into();
+    Ok(Reply::json(shown))
 }
 
 fn read(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
-    let as_vault = create_update::is_as_vault(ctx.txn)?;
-    Ok(shown(
-        &current(ctx.txn)?.settings,
-        &ctx.txn.display_name()?,
-        as_vault,
-    ))
+    let (revision, name) = (current(ctx.txn)?, ctx.txn.display_name()?);
+    shown(ctx.txn, &revision.settings, &name)
 }
 
 fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -351,14 +349,23 @@ fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     if let Some(as_vault) = call.fields.boolean(create_update::SETTING) {
         create_update::set(ctx.txn, as_vault)?;
     }
-    let as_vault = create_update::is_as_vault(ctx.txn)?;
-    let reply = match display_name(&call.fields)? {
+    if let Some(retention) = call.fields.duration(mount_retention::SETTING) {
+        if retention > mount_retention::RETENTION_MAX {
+            return Err(Refusal::field(
+                mount_retention::SETTING,
+                "must be at most 365 days",
+            ));
+        }
+        mount_retention::set(ctx.txn, retention)?;
+    }
+    let name = match display_name(&call.fields)? {
         Some(name) => {
             ctx.txn.set_display_name(name)?;
-            shown(&revision.settings, name, as_vault)
+            name.to_owned()
         }
-        None => shown(&revision.settings, &ctx.txn.display_name()?, as_vault),
+        None => ctx.txn.display_name()?,
     };
+    let reply = shown(ctx.txn, &revision.settings, &name)?;
     store(ctx.txn, revision, false)?;
     Ok(reply)
 }

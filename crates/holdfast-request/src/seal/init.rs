@@ -7,7 +7,7 @@ use super::holders::naming::{NEEDS_FORMAT, NewHolders};
 use super::recipients::{self, ShownShares};
 use crate::base::Base;
 use crate::base::bootstrap;
-use crate::base::create_update;
+use crate::base::{create_update, mount_retention};
 use crate::cluster::settings::display_name;
 use crate::cluster::status::CLUSTER_ACTION_TIME;
 use holdfast_barrier::{
@@ -50,6 +50,9 @@ pub(crate) async fn initialize(base: &Base, fields: &Fields) -> Result<Reply, Re
             bootstrap::write(txn, NamespaceId::ROOT, &base.kinds)?;
             if txn.supports(FormatGate::VAULT_CREATE_UPDATE)? {
                 create_update::set(txn, true)?;
+            }
+            if txn.supports(FormatGate::UNDO)? {
+                mount_retention::set(txn, mount_retention::INITIAL)?;
             }
             root_token = holdfast_access::create_root_token(txn)?;
             if !named.0.is_empty() && !txn.supports(FormatGate::KEY_HOLDERS)? {

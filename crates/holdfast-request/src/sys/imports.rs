@@ -2,7 +2,7 @@
 
 use super::mount_settings::{self, FLAGS, SETTINGS};
 use super::mounts::{change_version, check_path, new_entry, shown, start};
-use crate::background::removal;
+use crate::background::{removal, retained};
 use crate::base::migration;
 use holdfast_access::PolicyName;
 use holdfast_access::policies;
@@ -171,6 +171,17 @@ fn check_accessor(ctx: &mut SysContext<'_>, path: &str, accessor: &str) -> Resul
     }
     let mut is_taken = mounts::is_imported(ctx.txn, ctx.namespace, accessor)?;
     if is_auth {
+        // Its purge would delete the aliases of the new mount.
+        if let Some((deleted, _)) = retained::deleted(ctx.txn, ctx.namespace)?
+            .iter()
+            .find(|(other, _)| other.accessor == accessor)
+        {
+            let text = format!(
+                "belongs to the deleted mount {}; run `holdfast auth undelete` or `holdfast auth purge` first",
+                deleted.path
+            );
+            return Err(Refusal::field("accessor", &text));
+        }
         let all = mounts::committed_within(ctx.txn, ctx.namespace, "auth/")?;
         for other in all.iter().filter(|other| other.accessor == accessor) {
             // This transaction may have removed it.
@@ -271,7 +282,7 @@ fn remove_mount(ctx: &mut SysContext<'_>, key: &str) -> Result<(), Refusal> {
                 accessor: entry.id.to_string(),
                 ..MountEntry::clone(&entry)
             };
-            Ok(removal::begin(ctx.txn, ctx.namespace, &anonymous)?)
+            Ok(removal::begin(ctx.txn, ctx.namespace, &anonymous).map(drop)?)
         }
         _ => Ok(()),
     }

@@ -2,6 +2,7 @@
 
 pub(crate) mod cors;
 mod declarations;
+mod deleted_mounts;
 pub(crate) mod diagnostics;
 mod imports;
 pub(crate) mod kv;
@@ -58,6 +59,7 @@ pub(crate) static SYSTEM: Kind = Kind::new(
         ceremonies::routes::ROUTES,
         crate::seal::holders::ROUTES,
         mounts::ROUTES,
+        deleted_mounts::ROUTES,
         visible::ROUTES,
         declarations::ROUTES,
         cors::ROUTES,

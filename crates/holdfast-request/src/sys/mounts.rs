@@ -2,7 +2,7 @@
 
 use super::mount_settings::{self, FLAGS, SETTINGS, check_options};
 use crate::background::jobs;
-use crate::background::removal;
+use crate::background::retained;
 use crate::features::leases::routes::REVOKED_AT_ONCE;
 use holdfast_access::{Capability, Inputs, acl_of_caller};
 use holdfast_contract::{
@@ -356,7 +356,7 @@ pub(super) fn start(
         return Err(holdfast_barrier::TxnError::NeedsUpgrade(kind.name).into());
     }
     if entry.is_auth() {
-        holdfast_access::create_mount_root(ctx.txn, ctx.namespace, entry.id)?;
+        holdfast_access::create_mount_root(ctx.txn, ctx.namespace, entry)?;
     }
     Ok(())
 }
@@ -441,9 +441,10 @@ fn disable(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     for id in &ended {
         leases::end(ctx.txn, ctx.namespace, id)?;
     }
-    removal::begin(ctx.txn, ctx.namespace, &entry)?;
+    let warnings = retained::disable(ctx.txn, ctx.namespace, &entry)?;
     let ended = ended.into_iter().map(|id| (id.mount, id.path)).collect();
     Ok(Reply {
+        warnings,
         follow_up: Some(FollowUp::Revoke(ended)),
         ..Reply::none()
     })

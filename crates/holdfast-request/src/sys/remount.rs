@@ -37,7 +37,7 @@ pub(crate) static ROUTES: &[Route] = &[
     ),
 ];
 
-fn path(call: &Call, name: &str) -> Result<String, Refusal> {
+pub(super) fn path(call: &Call, name: &str) -> Result<String, Refusal> {
     let given = call.fields.text(name).unwrap_or_default();
     let path = CanonPath::parse(given.trim_matches('/'));
     let path = path.map_err(|why| Refusal::field(name, &why.to_string()))?;
@@ -64,7 +64,7 @@ fn remount(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         return Err(Refusal::field("to", &text));
     }
     mounts::relocate(ctx.txn, ctx.namespace, &entry, &to)?;
-    quotas::follow_mount(ctx.txn, ctx.namespace, &entry, Some(&to))?;
+    quotas::of_mount::follow(ctx.txn, ctx.namespace, &entry, &to)?;
     let reply = Reply::doubled(json!({ "migration_id": entry.id.to_string() }));
     Ok(reply.warn("Policies for the old path do not apply to the new one. Lease IDs now begin with the new path."))
 }

@@ -231,7 +231,11 @@ fn record(
     let record = TokenRecord {
         accessor: accessor.to_owned(),
         parent: match &issuer {
-            Some(issuer) => Some(login_anchor(ctx.txn, issuer)?),
+            Some(issuer) => {
+                let (mount, _) = mounts::by_id(ctx.txn, ctx.namespace, issuer.mount)?
+                    .ok_or(TxnError::Corrupt("mount"))?;
+                Some(login_anchor(ctx.txn, &mount, issuer)?)
+            }
             None => namespace_anchor(ctx.namespace),
         },
         depth: 0,

@@ -5,7 +5,7 @@ pub(crate) mod routes;
 use crate::base::Base;
 use crate::base::metrics::Background;
 use holdfast_barrier::{Txn, TxnError};
-use holdfast_contract::{JobFn, Kind, Refusal, mounts};
+use holdfast_contract::{JobFn, Kind, MountEntry, Refusal, SysContext, mounts};
 use holdfast_lease::jobs::{self, JobRecord};
 use holdfast_types::{MountId, NamespaceId};
 use std::time::Duration;
@@ -42,6 +42,19 @@ pub(crate) fn add(
     for job in kind.jobs {
         let record = JobRecord::default();
         schedule(txn, namespace, mount, job.name, record, job.every)?;
+    }
+    Ok(())
+}
+
+/// Makes the jobs of a mount due that has run none for some time.
+pub(crate) fn run_now(
+    ctx: &mut SysContext<'_>,
+    namespace: NamespaceId,
+    mount: &MountEntry,
+) -> Result<(), Refusal> {
+    let (kind, now_ms) = (mount.kind(ctx.kinds), ctx.now_ms());
+    for job in kind.ok_or(Refusal::Internal("unknown mount kind"))?.jobs {
+        jobs::run_by(ctx.txn, namespace, mount.id, job.name, now_ms)?;
     }
     Ok(())
 }
@@ -96,7 +109,8 @@ pub(crate) async fn run_job(
         let Some(record) = record.filter(|record| record.due_ms <= txn.now_ms()) else {
             return Ok(());
         };
-        let found = mounts::by_id(txn, namespace, mount)?.filter(|(_, removed)| !removed);
+        let found = mounts::by_id(txn, namespace, mount)?
+            .filter(|(entry, removed)| !removed && !entry.is_paused);
         let Some((entry, _)) = found else {
             return Ok(jobs::remove(txn, namespace, mount)?);
         };

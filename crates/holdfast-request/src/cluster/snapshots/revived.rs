@@ -21,10 +21,16 @@ fn swept() -> Name {
 pub(super) async fn delete_all(base: &Base) -> Result<(), Refusal> {
     while let Some(id) = unswept(base)? {
         for namespace in base.all_namespaces()? {
-            let all = match mounts::committed(&mut base.begin_local()?, namespace) {
-                Err(TxnError::NoNamespace) => continue,
-                all => all?,
-            };
+            let mut txn = base.begin_local()?;
+            if !txn.has_namespace(namespace)? {
+                continue;
+            }
+            let all = [
+                mounts::committed(&mut txn, namespace)?,
+                mounts::removed(&mut txn, namespace)?,
+            ]
+            .concat();
+            drop(txn);
             for mount in &all {
                 Box::pin(delete_in(base, namespace, mount)).await?;
             }

@@ -13,6 +13,7 @@
 //! namespace or one above it.
 
 mod grouping;
+pub(crate) mod of_mount;
 pub(crate) mod rate_limit;
 pub(crate) mod routes;
 
@@ -25,7 +26,7 @@ use crate::features::quotas::rate_limit::{Counters, Rate};
 use crate::seal::holders::OPEN_PATHS;
 use holdfast_access::acl_of_caller;
 use holdfast_barrier::{Appended, Barrier, FormatGate, Name, ScanGuard, Stored, Txn, TxnError};
-use holdfast_contract::{MountEntry, MountTxn, Namespace, Refusal, namespaces, normal_name};
+use holdfast_contract::{MountTxn, Namespace, Refusal, namespaces, normal_name};
 use holdfast_lease::limits::{self, Scope};
 use holdfast_types::{Class, MountId, NamespaceId};
 use parking_lot::Mutex;
@@ -198,45 +199,6 @@ pub(crate) fn store(
         }
     }
     txn.store(&record_name(namespace), quotas)
-}
-
-/// Keeps the quotas of a mount that moves to another path, or deletes them with the mount. Rate limits that a namespace
-/// above has set for the path remain: a tenant must not end them by creating the mount again.
-pub(crate) fn follow_mount(
-    txn: &mut Txn,
-    namespace: NamespaceId,
-    mount: &MountEntry,
-    to: Option<&str>,
-) -> Result<(), TxnError> {
-    let above = namespaces::with_above(txn, namespace)?;
-    let Some(own) = above.first().cloned() else {
-        return Ok(());
-    };
-    for owner in above {
-        let within = own.below(&owner.path).unwrap_or_default();
-        let from = format!("{within}{}", mount.path);
-        change(txn, owner.id, |quotas| {
-            if let Some(to) = to {
-                for quota in &mut quotas.rates {
-                    if let Some(rest) = quota.path.strip_prefix(&from) {
-                        quota.path = format!("{within}{to}/{rest}");
-                    }
-                }
-            } else {
-                let is_own = owner.id == namespace;
-                quotas
-                    .rates
-                    .retain(|quota| !is_own || !quota.path.starts_with(&from));
-                quotas
-                    .leases
-                    .retain(|quota| quota.scope.mount() != Some(mount.id));
-            }
-        })?;
-    }
-    if to.is_none() {
-        limits::forget_mount(txn, namespace, mount.id)?;
-    }
-    Ok(())
 }
 
 /// Deletes the quotas of a namespace that is being removed, except rate limits from above the parent, whose administrators

@@ -171,17 +171,21 @@ fn load(ctx: &mut SysContext<'_>) -> Result<Quotas, Refusal> {
     Ok((*quotas::load(ctx.txn, ctx.namespace)?).clone())
 }
 
+pub(super) fn quotas_max(namespace: NamespaceId) -> usize {
+    if namespace == NamespaceId::ROOT {
+        QUOTAS_MAX
+    } else {
+        NAMESPACE_QUOTAS_MAX
+    }
+}
+
 fn store(ctx: &mut SysContext<'_>, quotas: &Quotas) -> Result<Reply, Refusal> {
     let lengths = [
         quotas.rates.len(),
         quotas.leases.len(),
         quotas.exempt.len() + quotas.absolute_exempt.len(),
     ];
-    let max = if ctx.namespace == NamespaceId::ROOT {
-        QUOTAS_MAX
-    } else {
-        NAMESPACE_QUOTAS_MAX
-    };
+    let max = quotas_max(ctx.namespace);
     if lengths.into_iter().any(|length| length > max) {
         let text = format!("there can be at most {max} quotas");
         return Err(Refusal::Invalid(text));
@@ -515,15 +519,15 @@ fn not_a_role() -> Refusal {
 
 /// The number of existing leases, or tokens of an auth method.
 fn count(txn: &mut Txn, (namespace, scope): (NamespaceId, &Scope)) -> Result<u64, TxnError> {
-    match scope {
-        Scope::Role(mount, role) => return tokens::count_issued(txn, *mount, Some(role)),
-        Scope::Mount(mount) => {
-            let found = mounts::by_id(txn, namespace, *mount)?;
-            if found.is_some_and(|(mount, _)| mount.is_auth()) {
-                return tokens::count_issued(txn, *mount, None);
-            }
-        }
-        Scope::Path(..) | Scope::Namespace | Scope::Tree => {}
+    if let Some(id) = scope.mount()
+        && let Some((mount, _)) = mounts::by_id(txn, namespace, id)?
+        && mount.is_auth()
+    {
+        let role = match scope {
+            Scope::Role(_, role) => Some(role.as_str()),
+            _ => None,
+        };
+        return tokens::count_issued(txn, &mount, role);
     }
     limits::count(txn, namespace, scope)
 }
