@@ -1,4 +1,4 @@
-//! What a cluster keeps of the keys that rekeys have retired.
+//! What a cluster keeps of the keys that rekeys and root key rotations have retired.
 //!
 //! The root keys open older snapshots for a partial restore. The keys of batch tokens stay in the keyring while such a token
 //! can be valid. Operators can erase both.
@@ -12,7 +12,7 @@ use holdfast_memory::SecretKey;
 use holdfast_types::{Class, NamespaceId};
 use zeroize::Zeroizing;
 
-/// Maximum number of root keys that are kept after rekeys. The oldest is erased first.
+/// Maximum number of root keys that are kept after rekeys and rotations. The oldest is erased first.
 const RETIRED_ROOT_KEYS_MAX: usize = 4096;
 const KEY_BYTES: usize = 32;
 

@@ -76,7 +76,6 @@ impl Txn {
             Keyring::decode(&keys.keyring.encode()).map_err(|_| TxnError::Corrupt("key ring"))?;
         ring.rotate_with_batch_key(entropy, self.stamp_ms())
             .map_err(|RotateError::Full| TxnError::TooLarge("key ring"))?;
-        self.keep_root_key()?;
         self.replace_root_key(config, &ring)?;
         self.next_keyring = Some(Box::new(ring));
         Ok(())
@@ -90,6 +89,7 @@ impl Txn {
         keys.environment.fill(&mut *bytes);
         let root_key = SecretKey::from_bytes(&mut bytes);
 
+        self.keep_root_key()?;
         let mut new = old.clone();
         new.root_epoch += 1;
         let renewed = |seal: &ShareSeal, entropy: &mut Entropy<'_>| {

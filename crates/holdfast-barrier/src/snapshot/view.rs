@@ -1,8 +1,10 @@
 //! A snapshot file as a view of the state, from which transactions read.
 
-use super::format::{SnapshotEnd, SnapshotError, SnapshotHeader};
+use super::format::{SnapshotEnd, SnapshotError, SnapshotHeader, tag, tag_key};
 use super::reader::{SnapshotReader, rows_at};
 use crate::barrier::{Barrier, BeginError};
+use crate::keys::after_prefix;
+use crate::name::Name;
 use crate::open::OpenKeys;
 use crate::rotate::open_keyring;
 use crate::seal::SealConfig;
@@ -12,6 +14,7 @@ use parking_lot::Mutex;
 use std::fs::File;
 use std::io::BufReader;
 use std::sync::Arc;
+use subtle::ConstantTimeEq;
 
 /// A snapshot that can be read in any order. Uses memory for one key per part, and for one part.
 #[derive(Clone)]
@@ -21,8 +24,8 @@ struct Inner {
     file: File,
     header: SnapshotHeader,
     end: SnapshotEnd,
-    /// The first key of each part with rows, and its offset in the file.
-    parts: Vec<(Key, u64)>,
+    /// The first key of each part with rows, its offset in the file, and the number of rows before it.
+    parts: Vec<(Key, u64, usize)>,
     /// The part that was read last.
     recent: Mutex<Option<(u64, Rows)>>,
 }
@@ -44,6 +47,11 @@ pub enum OpenError {
          restore it into a new cluster to read it"
     )]
     Keys,
+    /// Each record is authenticated by itself, but only the tag shows that none was removed or replaced by an older one.
+    #[error(
+        "the snapshot was changed after it was saved, or a sealed node wrote it; use another one"
+    )]
+    Tag,
 }
 
 impl OpenSnapshot {
@@ -53,14 +61,15 @@ impl OpenSnapshot {
     /// When it is damaged, or cannot be read.
     pub fn new(file: File) -> Result<Self, SnapshotError> {
         let mut reader = SnapshotReader::open(BufReader::new(&file))?;
-        let mut parts = Vec::new();
+        let (mut parts, mut before) = (Vec::new(), 0);
         loop {
             let offset = reader.offset();
             let rows = reader.next_rows()?;
-            let Some((first, _)) = rows.into_iter().next() else {
+            let Some((first, _)) = rows.first() else {
                 break;
             };
-            parts.push((first, offset));
+            parts.push((first.clone(), offset, before));
+            before += rows.len();
         }
         let header = reader.header().clone();
         let end = reader.end().copied().ok_or(SnapshotError::Truncated)?;
@@ -84,9 +93,29 @@ impl OpenSnapshot {
     pub fn end(&self) -> &SnapshotEnd {
         &self.0.end
     }
+
+    /// The number of records at and below a name. It reads two parts. The transaction is one in this snapshot.
+    ///
+    /// # Errors
+    /// When the file cannot be read.
+    pub fn count_below(&self, txn: &mut Txn, name: &Name) -> Result<usize, TxnError> {
+        let key = &txn.encrypt_name(name)?.key;
+        Ok(self.0.rows_before(&after_prefix(key))? - self.0.rows_before(key)?)
+    }
 }
 
 impl Inner {
+    fn rows_before(&self, key: &Key) -> Result<usize, StorageFault> {
+        let earlier = &self.parts[..self.parts.partition_point(|(first, ..)| first < key)];
+        let Some((_, offset, before)) = earlier.last() else {
+            return Ok(0);
+        };
+        Ok(before
+            + self
+                .rows(*offset)?
+                .partition_point(|(known, _)| known < key))
+    }
+
     /// The rows of a part.
     fn rows(&self, offset: u64) -> Result<Rows, StorageFault> {
         if let Some((_, rows)) = self.recent.lock().as_ref().filter(|(at, _)| *at == offset) {
@@ -125,18 +154,29 @@ impl View for OpenSnapshot {
         from: &[u8],
         limit: usize,
     ) -> Result<Vec<(Key, Row)>, StorageFault> {
+        self.scan_bytes(prefix, from, limit, usize::MAX)
+    }
+
+    fn scan_bytes(
+        &self,
+        prefix: &[u8],
+        from: &[u8],
+        limit: usize,
+        mut bytes: usize,
+    ) -> Result<Vec<(Key, Row)>, StorageFault> {
         let from = from.max(prefix);
         let parts = &self.0.parts;
         // The last part that begins at or before the key, or the first one.
-        let first = parts.partition_point(|(key, _)| key.as_slice() <= from);
+        let first = parts.partition_point(|(key, ..)| key.as_slice() <= from);
         let mut found = Vec::new();
-        for (_, offset) in parts.iter().skip(first.saturating_sub(1)) {
+        for (_, offset, _) in parts.iter().skip(first.saturating_sub(1)) {
             let rows = self.0.rows(*offset)?;
             let start = rows.partition_point(|(key, _)| key.as_slice() < from);
             for (key, row) in rows.iter().skip(start) {
-                if !key.starts_with(prefix) || found.len() >= limit {
+                if !key.starts_with(prefix) || found.len() >= limit || bytes == 0 {
                     return Ok(found);
                 }
+                bytes = bytes.saturating_sub(key.len() + row.value.len());
                 found.push((key.clone(), row.clone()));
             }
         }
@@ -145,6 +185,16 @@ impl View for OpenSnapshot {
 }
 
 impl Barrier {
+    /// Like [`Barrier::begin_in`], for a caller that relies on the snapshot being whole.
+    ///
+    /// # Errors
+    /// Also when its tag is wrong.
+    pub fn begin_in_whole(&self, snapshot: &OpenSnapshot) -> Result<Txn, OpenError> {
+        let (txn, end) = (self.begin_in(snapshot)?, snapshot.end());
+        let is_whole = tag(&tag_key(&txn.keys), &end.digest).ct_eq(&end.tag);
+        bool::from(is_whole).then_some(txn).ok_or(OpenError::Tag)
+    }
+
     /// Begins a transaction that reads the state in a snapshot of this cluster. It must not be committed.
     ///
     /// # Errors

@@ -192,6 +192,6 @@ fn not_opened(why: OpenError) -> Refusal {
     match why {
         OpenError::Begin(why) => Refusal::Unavailable(why.to_string()),
         OpenError::Txn(why) => why.into(),
-        OpenError::Keys => Refusal::Invalid(why.to_string()),
+        OpenError::Keys | OpenError::Tag => Refusal::Invalid(why.to_string()),
     }
 }
