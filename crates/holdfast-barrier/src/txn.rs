@@ -241,7 +241,15 @@ impl Txn {
     /// # Errors
     /// When the disk fails.
     pub fn supports(&self, gate: FormatGate) -> Result<bool, TxnError> {
-        Ok(gate.is_open_at(self.view.format()?))
+        Ok(gate.is_open_at(self.format()?))
+    }
+
+    /// The cluster's format.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn format(&self) -> Result<u32, TxnError> {
+        Ok(self.view.format()?)
     }
 
     /// How many records are to be written.

@@ -10,7 +10,7 @@ use crate::lease::Lease;
 use crate::login::{Issuer, Login, TokenSettings};
 use crate::refusal::Refusal;
 use crate::route::{Operation, Route, Run};
-use crate::{Callback, MountTxn, RouteFn, SysContext};
+use crate::{Callback, MountTxn, RecordTopic, RouteFn, SysContext};
 use holdfast_barrier::{FormatGate, TxnError};
 use std::time::Duration;
 
@@ -54,6 +54,12 @@ pub struct Kind {
     pub login_role: Option<LoginRole>,
     /// For kinds that call [`MountTxn::has_ended`]: the folder of their credentials, and what deletes one that has ended.
     pub revived: Option<(&'static str, DeleteRevived)>,
+    /// What its records are, by the first segment of their names, to say what a restore changes. Others are settings.
+    pub topics: &'static [(&'static str, RecordTopic)],
+    /// The folders of records that only the end of a lease deletes. The copy of a mount has no leases, so it omits them.
+    pub leased_folders: &'static [&'static str],
+    /// Lists the roles that have credentials with a use limit.
+    pub limited_roles: Option<LimitedRoles>,
     /// Periodic work of its mounts.
     pub jobs: &'static [Job],
     /// Lists the secrets of a mount that are changed regularly.
@@ -69,6 +75,16 @@ pub struct Kind {
     /// The warning for a path that has no route, in place of an error text.
     pub path_hint: Option<&'static str>,
 }
+
+/// The folders that most auth methods have.
+const LOGIN_TOPICS: &[(&str, RecordTopic)] = &[
+    ("config", RecordTopic::Connections),
+    ("user", RecordTopic::Logins),
+    ("group", RecordTopic::Logins),
+    ("role", RecordTopic::Logins),
+    ("crl", RecordTopic::Revocations),
+    ("state", RecordTopic::Bookkeeping),
+];
 
 impl Kind {
     /// A kind without leases and jobs.
@@ -93,6 +109,12 @@ impl Kind {
             lockout: true,
             login_role: None,
             revived: None,
+            topics: match class {
+                Class::Auth => LOGIN_TOPICS,
+                Class::Secret | Class::Builtin => &[],
+            },
+            leased_folders: &[],
+            limited_roles: None,
             jobs: &[],
             rotations: None,
             stored: None,
@@ -164,6 +186,27 @@ impl Kind {
     #[must_use]
     pub const fn revived(mut self, folder: &'static str, delete: DeleteRevived) -> Self {
         self.revived = Some((folder, delete));
+        self
+    }
+
+    /// Sets the topics of its records.
+    #[must_use]
+    pub const fn topics(mut self, topics: &'static [(&'static str, RecordTopic)]) -> Self {
+        self.topics = topics;
+        self
+    }
+
+    /// Sets the folders of records that belong to leases.
+    #[must_use]
+    pub const fn leased_folders(mut self, folders: &'static [&'static str]) -> Self {
+        self.leased_folders = folders;
+        self
+    }
+
+    /// Adds the list of roles that have credentials with a use limit.
+    #[must_use]
+    pub const fn limited_roles(mut self, list: LimitedRoles) -> Self {
+        self.limited_roles = Some(list);
         self
     }
 
@@ -244,6 +287,9 @@ impl Kind {
 
 /// Lists the secrets of a mount that are changed regularly.
 pub type ListRotations = fn(&mut Context<'_>) -> Result<Vec<RotationStatus>, Refusal>;
+
+/// Lists the roles that have credentials with a use limit; if the flag is set, only credentials that lost history has ended.
+pub type LimitedRoles = fn(&mut Context<'_>, bool) -> Result<Vec<String>, Refusal>;
 
 /// Deletes the credential at a path within its folder, if [`MountTxn::has_ended`] says so.
 pub type DeleteRevived = fn(&mut Context<'_>, &[String]) -> Result<(), Refusal>;

@@ -8,8 +8,8 @@ use crate::support::object;
 use crate::support::place::{readable, segments, writable};
 use holdfast_contract::{
     Call, Class, Context, Events, Import, Kind, LeaseReply, Method, MountChange, MountEvent,
-    MountName, MountTxn, Object, RecordChange, Refusal, Replacement, Reply, Route, ScanGuard,
-    StoredSecret, StoredSecrets, described,
+    MountName, MountTxn, Object, RecordChange, RecordTopic, Refusal, Replacement, Reply, Route,
+    ScanGuard, StoredSecret, StoredSecrets, described,
 };
 use holdfast_types::limits::LIST_KEYS_MAX;
 use holdfast_types::{CanonPath, parse_duration};
@@ -24,6 +24,7 @@ pub static KV_V1: Kind = Kind::new(
     "Key-value secrets without versions.",
     &[ROUTES],
 )
+.topics(&[(OBJECTS, RecordTopic::Secrets)])
 .version("1")
 .imports(&[IMPORTS])
 .stored(&StoredSecrets {

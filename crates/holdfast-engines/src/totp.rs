@@ -8,7 +8,9 @@ use crate::support::input;
 use crate::support::named::{self, Named};
 use crate::support::storage::Collection;
 use data_encoding::BASE32_NOPAD;
-use holdfast_contract::{Call, Class, Context, Field, Kind, Method, Refusal, Reply, Route, Stored};
+use holdfast_contract::{
+    Call, Class, Context, Field, Kind, Method, RecordTopic, Refusal, Reply, Route, Stored,
+};
 use holdfast_totp::{Algorithm, KEY_BYTES, Key, PERIOD_S_MAX, QR_SIZE_MAX, Redeemed};
 use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize};
@@ -22,7 +24,8 @@ pub(crate) static TOTP: Kind = Kind::new(
     Class::Secret,
     "Time-based one-time passwords: generate and validate.",
     &[ROUTES],
-);
+)
+.topics(&[("key", RecordTopic::TotpKeys)]);
 
 const NAME: Field = in_path("name", "Name of the key.");
 
@@ -235,6 +238,7 @@ fn generate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn validate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
+    ctx.mount.check_resumed()?;
     let code = call.fields.text("code").unwrap_or_default();
     if code.trim().is_empty() {
         return Err(Refusal::field("code", "is required"));

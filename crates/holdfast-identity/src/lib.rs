@@ -22,7 +22,7 @@ pub use mfa::{
     resume_login,
 };
 
-use holdfast_contract::{Class, Kind};
+use holdfast_contract::{Class, Kind, RecordTopic};
 
 /// The mount kind of `identity/`.
 pub static IDENTITY: Kind = Kind::new(
@@ -42,4 +42,16 @@ pub static IDENTITY: Kind = Kind::new(
         oidc::FLOW_ROUTES,
     ],
 )
+.topics(&[
+    ("entity", RecordTopic::Entities),
+    ("group", RecordTopic::Groups),
+    ("entity-name", RecordTopic::Bookkeeping),
+    ("entity-alias", RecordTopic::Bookkeeping),
+    ("entity-login", RecordTopic::Bookkeeping),
+    ("group-name", RecordTopic::Bookkeeping),
+    ("group-alias", RecordTopic::Bookkeeping),
+    ("group-login", RecordTopic::Bookkeeping),
+    ("login-metadata", RecordTopic::Bookkeeping),
+    ("member", RecordTopic::Bookkeeping),
+])
 .sys_imports(&[import::IMPORTS, mfa::IMPORTS, oidc::IMPORTS]);

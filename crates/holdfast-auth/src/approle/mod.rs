@@ -21,7 +21,7 @@ mod secret_id;
 
 use crate::fields::{LOGIN_FIELDS, flag, list, public, text, token_field};
 use holdfast_contract::{
-    Class, Field, FieldKind, Guard, Kind, Method, Route, TOKEN_POLICIES, join,
+    Class, Field, FieldKind, Guard, Kind, Method, RecordTopic, Route, TOKEN_POLICIES, join,
 };
 
 /// The kind.
@@ -31,6 +31,12 @@ pub(crate) static APPROLE: Kind = Kind::new(
     "Log in with a role ID and a secret ID, for services.",
     &[ROLE_ROUTES, SECRET_ID_ROUTES],
 )
+.topics(&[
+    ("name", RecordTopic::Logins),
+    (secret_id::FOLDER, RecordTopic::Credentials),
+    ("imported", RecordTopic::Bookkeeping),
+])
+.limited_roles(secret_id::limited_roles)
 .imports(&[import::IMPORTS])
 .renew_login(login::renew)
 .login_role(login::role_name)

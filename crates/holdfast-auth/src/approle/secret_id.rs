@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_contract::{
     Appended, Calendar, Call, Context, FormatGate, MountHmac, MountName, Refusal, Reply, RestoreId,
-    Stored, TxnError, check_networks, contains_networks, value_of,
+    ScanGuard, Stored, TxnError, check_networks, contains_networks, value_of,
 };
 use holdfast_contract::{FieldKind, Value};
 use holdfast_types::limits::{TOKEN_META_BYTES_MAX, TOKEN_META_MAX};
@@ -178,6 +178,33 @@ pub(super) fn may_be_used_up(ctx: &Context<'_>, secret_id: &SecretId) -> bool {
         && ctx
             .txn
             .may_have_lost_uses(secret_id.after_restore, secret_id.known_since_ms())
+}
+
+/// See [`holdfast_contract::Kind::limited_roles`].
+pub(super) fn limited_roles(
+    ctx: &mut Context<'_>,
+    only_ended: bool,
+) -> Result<Vec<String>, Refusal> {
+    let (guard, mut found) = (ScanGuard::PointInTime, Vec::new());
+    for (_, role) in ctx
+        .txn
+        .read_all_below::<Role>(&ctx.root().with("role"), guard)?
+    {
+        let (below, mut cursor) = (names(ctx, &role.key), Vec::new());
+        while let page @ [_, ..] =
+            &ctx.txn
+                .read_below::<SecretId>(&below, &mut cursor, 100, guard)?[..]
+        {
+            if page
+                .iter()
+                .any(|(_, one)| one.uses > 0 && (!only_ended || may_be_used_up(ctx, one)))
+            {
+                found.push(role.name);
+                break;
+            }
+        }
+    }
+    Ok(found)
 }
 
 /// Counts logins.

@@ -20,7 +20,7 @@ use authority::{Authority, Subject};
 use code::Code;
 use holdfast_contract::{
     Call, Class, Client, Context, Field, FieldKind, Guard, Issuer, Kind, LastRead, Login, Method,
-    Refusal, Reply, Route, Stored, TOKEN_FIELDS, TokenSettings, join,
+    RecordTopic, Refusal, Reply, Route, Stored, TOKEN_FIELDS, TokenSettings, join,
 };
 use record::{
     Device, credential, devices, is_name, key_owner, last_login, list, load, name_of, read, store,
@@ -41,6 +41,11 @@ pub(crate) static DEVICE: Kind = Kind::new(
     "Log in with the key of an enrolled laptop or machine.",
     &[ROUTES],
 )
+.topics(&[
+    (record::FOLDER, RecordTopic::Credentials),
+    ("login", RecordTopic::Bookkeeping),
+    ("key", RecordTopic::Bookkeeping),
+])
 .renew_login(renew_login)
 .resume_login(resume_login)
 .revived(record::FOLDER, delete_revived)

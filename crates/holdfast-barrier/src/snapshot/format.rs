@@ -56,7 +56,7 @@ pub struct SnapshotHeader {
     pub time_ms: u64,
     /// The format of the cluster; 0 if it is older than 3 and the header was read from a file.
     #[serde(skip)]
-    pub(super) format: u32,
+    pub format: u32,
     /// See `instance.rs`.
     #[serde(skip)]
     pub(super) instance: [u8; 16],

@@ -3,6 +3,7 @@
 use super::format::PART_BYTES;
 use crate::keys::decrypt_segments;
 use crate::name::Name;
+use crate::seal::SealConfig;
 use crate::txn::{Txn, TxnError};
 use holdfast_machine::{Key, Row};
 use holdfast_types::RecordHeader;
@@ -149,6 +150,19 @@ impl Txn {
             );
         }
         Ok(())
+    }
+
+    /// Whether restoring a snapshot would make key shares valid that are not valid now.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn lacks_shares_of(&self, saved: &Self) -> Result<bool, TxnError> {
+        let (now, then) = (SealConfig::of(&*self.view)?, SealConfig::of(&*saved.view)?);
+        Ok(then.iter().flat_map(SealConfig::seals).any(|old| {
+            now.iter()
+                .flat_map(SealConfig::seals)
+                .all(|valid| valid.shares != old.shares)
+        }))
     }
 
     /// Whether the state of a snapshot would open snapshots of this one.

@@ -55,12 +55,15 @@ pub enum OpenError {
 }
 
 impl OpenSnapshot {
-    /// Reads and checks a whole file.
+    /// Reads and checks a whole file, without moving its position.
     ///
     /// # Errors
     /// When it is damaged, or cannot be read.
     pub fn new(file: File) -> Result<Self, SnapshotError> {
-        let mut reader = SnapshotReader::open(BufReader::new(&file))?;
+        let mut reader = SnapshotReader::open(BufReader::new(holdfast_os::ReadAt {
+            file: &file,
+            offset: 0,
+        }))?;
         let (mut parts, mut before) = (Vec::new(), 0);
         loop {
             let offset = reader.offset();

@@ -21,7 +21,7 @@ use crate::rotation;
 use crate::rotation::static_role::rotate;
 use crate::support::fields::{ROLE, duration, secret, text};
 use crate::support::named;
-use holdfast_contract::{Class, Field, Job, JobFn, Kind, Method, Route};
+use holdfast_contract::{Class, Field, Job, JobFn, Kind, Method, RecordTopic, Route};
 use static_role::StaticRole;
 use std::time::Duration;
 
@@ -32,6 +32,11 @@ pub(crate) static AWS: Kind = Kind::new(
     "Dynamic IAM users, STS credentials and static roles for AWS.",
     &[ROUTES],
 )
+.topics(&[
+    ("root", RecordTopic::Connections),
+    ("static-role", RecordTopic::StaticRoles),
+    ("static-role-read", RecordTopic::Bookkeeping),
+])
 .leases(&secrets::LEASES)
 .jobs(&[Job {
     name: ROTATE,

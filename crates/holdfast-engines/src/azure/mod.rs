@@ -15,7 +15,7 @@ mod upstream;
 
 use crate::support::fields::ROLE;
 use crate::support::named;
-use holdfast_contract::{Class, Kind, Method, Route};
+use holdfast_contract::{Class, Kind, Method, RecordTopic, Route};
 
 /// The engine.
 pub(crate) static AZURE: Kind = Kind::new(
@@ -24,6 +24,7 @@ pub(crate) static AZURE: Kind = Kind::new(
     "Dynamic service principals and client secrets for Azure.",
     &[ROUTES],
 )
+.topics(&[("config", RecordTopic::Connections)])
 .leases(&secret::LEASES)
 .imports(&[import::IMPORTS]);
 

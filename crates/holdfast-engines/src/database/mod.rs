@@ -29,7 +29,8 @@ use crate::support::fields::{ROLE, in_path};
 use crate::support::listing::{AFTER, LIMIT};
 use crate::support::{input, named};
 use holdfast_contract::{
-    Class, Context, Field, Fields, Job, JobFn, Kind, Method, Refusal, RotationStatus, Route,
+    Class, Context, Field, Fields, Job, JobFn, Kind, Method, RecordTopic, Refusal, RotationStatus,
+    Route,
 };
 use static_role::StaticRole;
 use std::time::Duration;
@@ -40,7 +41,7 @@ pub(crate) static DATABASE: Kind = Kind::new(
     Class::Secret,
     "Dynamic credentials and static roles for PostgreSQL, MySQL, Redis and external database plugins.",
     &[ROUTES],
-)
+).topics(&[("config", RecordTopic::Connections), ("static-role", RecordTopic::StaticRoles), ("static-role-read", RecordTopic::Bookkeeping)])
 .leases(&role::LEASES)
 .jobs(&[Job {
     name: ROTATE,

@@ -22,7 +22,7 @@ mod upstream;
 
 use crate::support::fields::in_path;
 use crate::support::listing::{AFTER, LIMIT};
-use holdfast_contract::{Class, Field, Handler, Job, JobFn, Kind, Method, Route};
+use holdfast_contract::{Class, Field, Handler, Job, JobFn, Kind, Method, RecordTopic, Route};
 use std::time::Duration;
 
 /// The engine.
@@ -32,6 +32,11 @@ pub(crate) static GCP: Kind = Kind::new(
     "Access tokens and keys of Google Cloud service accounts.",
     &[ROUTES],
 )
+.topics(&[
+    ("config", RecordTopic::Connections),
+    ("roleset", RecordTopic::Connections),
+    ("token-key", RecordTopic::Connections),
+])
 .leases(&key::LEASES)
 .jobs(&[Job {
     name: roleset::CLEAN,

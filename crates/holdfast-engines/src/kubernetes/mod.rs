@@ -17,7 +17,9 @@ use crate::support::storage::Singleton;
 use crate::support::{incomplete, input};
 use holdfast_connectors::http::is_ca_pem;
 use holdfast_connectors::kubernetes::Cluster;
-use holdfast_contract::{Call, Class, Context, Kind, Method, Refusal, Reply, Route, Stored};
+use holdfast_contract::{
+    Call, Class, Context, Kind, Method, RecordTopic, Refusal, Reply, Route, Stored,
+};
 use holdfast_types::NamespaceId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -31,6 +33,7 @@ pub(crate) static KUBERNETES: Kind = Kind::new(
     "Dynamic Kubernetes service account tokens, roles and role bindings.",
     &[ROUTES, role::ROUTES, credentials::ROUTES],
 )
+.topics(&[("config", RecordTopic::Connections)])
 .leases(&credentials::LEASES);
 
 /// The address of the API server for pods.

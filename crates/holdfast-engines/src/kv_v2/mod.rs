@@ -43,7 +43,7 @@ use fields::{
     EXCLUDE_DELETED, MAX_VERSIONS, METADATA_CAS, METADATA_CAS_REQUIRED, MOUNT_DELETE_VERSION_AFTER,
     OPTIONS, PATH, VERSION, VERSIONS,
 };
-use holdfast_contract::{Class, Job, JobFn, Kind, Method, Route};
+use holdfast_contract::{Class, Job, JobFn, Kind, Method, RecordTopic, Route};
 use std::time::Duration;
 
 /// The KV v2 engine.
@@ -52,7 +52,7 @@ pub static KV_V2: Kind = Kind::new(
     Class::Secret,
     "Key-value secrets with versions, soft deletion and check-and-set.",
     &[ROUTES],
-)
+).topics(&[("meta", RecordTopic::Secrets), (crate::kv_v1::OBJECTS, RecordTopic::Secrets), ("data", RecordTopic::Bookkeeping), (names::LAST_READ, RecordTopic::Bookkeeping), ("rotation-read", RecordTopic::Bookkeeping)])
 .version("2")
 .path_hint(
     "Invalid path for a versioned K/V secrets engine. Read and write secrets below data/, and list them below metadata/. The `kv` commands, such as `kv put`, add these segments.",

@@ -23,7 +23,9 @@ mod routes;
 mod static_role;
 
 use crate::rotation;
-use holdfast_contract::{Class, Context, Job, JobFn, Kind, Lease, LeaseHandlers, Object, Refusal};
+use holdfast_contract::{
+    Class, Context, Job, JobFn, Kind, Lease, LeaseHandlers, Object, RecordTopic, Refusal,
+};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -34,6 +36,13 @@ pub(crate) static LDAP: Kind = Kind::new(
     "Dynamic credentials, static roles and service account check-out for LDAP.",
     &[routes::ROUTES],
 )
+.topics(&[
+    ("config", RecordTopic::Connections),
+    ("library-account", RecordTopic::StaticRoles),
+    ("library-renewed", RecordTopic::Bookkeeping),
+    ("static-role", RecordTopic::StaticRoles),
+    ("static-role-read", RecordTopic::Bookkeeping),
+])
 .leases(&LEASES)
 .jobs(&[Job {
     name: JOB,

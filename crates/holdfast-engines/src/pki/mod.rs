@@ -46,7 +46,7 @@ mod x509;
 pub(crate) use authority::new_id;
 pub(crate) use x509::{LAST_S, envelope};
 
-use holdfast_contract::{Class, Context, Job, JobFn, Kind, Refusal};
+use holdfast_contract::{Class, Context, Job, JobFn, Kind, RecordTopic, Refusal};
 use std::time::Duration;
 
 /// The PKI engine.
@@ -69,6 +69,15 @@ pub(crate) static PKI: Kind = Kind::new(
         acme::ROUTES,
     ],
 )
+.topics(&[
+    ("key", RecordTopic::Keys),
+    ("revoked", RecordTopic::Revocations),
+    ("cert", RecordTopic::Certificates),
+    ("crl", RecordTopic::Bookkeeping),
+    ("delta", RecordTopic::Bookkeeping),
+    ("unpublished", RecordTopic::Bookkeeping),
+    ("tidy", RecordTopic::Bookkeeping),
+])
 .leases(&revoke::LEASES)
 .imports(&[import::IMPORTS, acme::IMPORTS])
 .jobs(&[Job {

@@ -127,6 +127,7 @@ impl SigningKey {
         scheme: Scheme,
         message: &[u8],
     ) -> Result<Vec<u8>, Refusal> {
+        ctx.mount.check_resumed()?;
         match (self, self.key_type()) {
             (Self::Here(key), KeyType::Rsa2048 | KeyType::Rsa3072 | KeyType::Rsa4096) => {
                 let question = Signing {
@@ -147,6 +148,7 @@ impl SigningKey {
         scheme: Scheme,
         message: &[u8],
     ) -> Result<Vec<u8>, Refusal> {
+        ctx.mount.check_resumed()?;
         match self {
             Self::Here(stored) => {
                 let signature = stored.key.sign(scheme, message);

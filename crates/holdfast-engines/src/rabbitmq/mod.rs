@@ -12,7 +12,7 @@ mod role;
 
 use crate::support::fields::{ROLE, duration, flag, public, secret, text};
 use crate::support::named;
-use holdfast_contract::{Class, FieldKind, Kind, Method, Route};
+use holdfast_contract::{Class, FieldKind, Kind, Method, RecordTopic, Route};
 
 /// The engine.
 pub(crate) static RABBITMQ: Kind = Kind::new(
@@ -21,6 +21,7 @@ pub(crate) static RABBITMQ: Kind = Kind::new(
     "Dynamic credentials for RabbitMQ.",
     &[ROUTES],
 )
+.topics(&[("connection", RecordTopic::Connections)])
 .leases(&role::LEASES)
 .imports(&[import::IMPORTS]);
 

@@ -114,6 +114,7 @@ fn certify(
     key: &KeyData,
 ) -> Result<Reply, Refusal> {
     let fields = &call.fields;
+    ctx.mount.check_resumed()?;
     check_key(role, key)?;
     let kind = cert_type(fields, role)?;
     let identity = ctx.caller.and_then(|caller| caller.identity.as_deref());

@@ -17,7 +17,7 @@ mod otp;
 mod principals;
 mod role;
 
-use holdfast_contract::{Class, Kind};
+use holdfast_contract::{Class, Kind, RecordTopic};
 
 /// The SSH engine.
 pub(crate) static SSH: Kind = Kind::new(
@@ -31,5 +31,7 @@ pub(crate) static SSH: Kind = Kind::new(
         otp::ROUTES,
     ],
 )
+.topics(&[("ca", RecordTopic::Keys), ("otp", RecordTopic::Bookkeeping)])
+.leased_folders(&["otp"])
 .leases(&otp::LEASES)
 .imports(&[import::IMPORTS]);

@@ -198,6 +198,7 @@ fn verify(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     if password == ECHO.0 {
         return Ok(Reply::json(json!({ "message": ECHO.1 })));
     }
+    ctx.mount.check_resumed()?;
     let name = unused(ctx, &hash(password));
     let found = ctx.txn.load::<Unused>(&name)?;
     let found = found.filter(|found| ctx.now_ms() < found.expires_ms);

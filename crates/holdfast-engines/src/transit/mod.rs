@@ -36,7 +36,7 @@ mod work;
 pub(crate) use batch::base64;
 pub(crate) use sign::hash_of;
 
-use holdfast_contract::{Class, Kind};
+use holdfast_contract::{Class, Kind, RecordTopic};
 
 /// The transit engine.
 pub(crate) static TRANSIT: Kind = Kind::new(
@@ -45,6 +45,10 @@ pub(crate) static TRANSIT: Kind = Kind::new(
     "Encryption as a service: encrypt, sign and HMAC with keys that stay on the server.",
     &[routes::ROUTES, crate::tools::ROUTES],
 )
+.topics(&[
+    ("version", RecordTopic::KeyVersions),
+    ("rotation", RecordTopic::Bookkeeping),
+])
 .imports(&[migration::IMPORTS])
 .jobs(rotation::JOBS)
 .rotations(rotation::list);
