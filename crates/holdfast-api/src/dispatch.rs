@@ -120,7 +120,9 @@ const RESERVED: [&str; 6] = [
     "sys/recover",
 ];
 /// Routes whose bodies can be larger than memory.
-const UPLOADS: [&str; 3] = [
+const UPLOADS: [&str; 5] = [
+    "sys/restore/contents",
+    "sys/restore/preview",
     "sys/storage/raft/snapshot",
     "sys/storage/raft/snapshot-force",
     "sys/storage/raft/snapshot-load",

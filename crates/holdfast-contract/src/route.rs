@@ -356,6 +356,10 @@ pub enum NodeAction {
     },
     /// Load a snapshot, to read single secrets from it.
     LoadSnapshot,
+    /// Lists what is in the snapshot in the body.
+    SnapshotContents,
+    /// Compares the snapshot in the body with the state.
+    PreviewRestore,
     /// Show the loaded snapshots.
     LoadedSnapshots,
     /// Forget a loaded snapshot.

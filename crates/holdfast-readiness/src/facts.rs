@@ -2,6 +2,7 @@
 
 use crate::health::{CLOCK_SERIOUS_MS, ClusterHealth, NodeFault, answers};
 use futures::future::join_all;
+use holdfast_wire::undo::RecoveryStatus;
 use holdfast_wire::{
     AnsweringNode, AuditDevice, AutoSeals, CustodyCounts, FailingLeases, HaMember, HaStatus,
     HolderRoster, MemberView, MigrationStatus, NodeHealth, ParkedJobs, PathAccess, Rehearsals,
@@ -82,6 +83,7 @@ pub struct Facts {
     pub(crate) holders: Fact<(CustodyCounts, HolderRoster)>,
     pub(crate) game_days: Fact<Rehearsals>,
     pub(crate) migration: Fact<MigrationStatus>,
+    pub(crate) recovery: Fact<RecoveryStatus>,
 }
 
 pub(crate) struct NodeFacts {
@@ -275,6 +277,7 @@ impl Facts {
             holders: holders.and_then(|body| Ok((parse(roster, &body)?, parse(roster, &body)?))),
             game_days: read(source, None, "sys/gameday/results", &[]).await,
             migration: read(source, None, "sys/migration", &[]).await,
+            recovery: read(source, None, "sys/restore/status", &[]).await,
         }
     }
 

@@ -91,7 +91,7 @@ impl Checked {
 type Rule = fn(&Facts, &mut Checked) -> Fact<()>;
 
 /// All checks. Among findings of the same weight, the first ones are shown first. `tidy` demands a test in which each fails.
-const RULES: [(&str, Rule); 22] = [
+const RULES: [(&str, Rule); 23] = [
     ("voters", rules_of_quorum::voters),
     ("nodes", rules_of_quorum::nodes),
     ("disks", rules_of_nodes::disks),
@@ -99,6 +99,7 @@ const RULES: [(&str, Rule); 22] = [
     ("key holders", rules::key_holders),
     ("automatic seals", rules_of_nodes::automatic_seals),
     ("backups", rules::backups),
+    ("recovery", rules::recovery),
     ("root tokens", rules::root_tokens),
     ("leases", rules::leases),
     ("jobs", rules::jobs),

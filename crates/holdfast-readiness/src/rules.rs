@@ -293,6 +293,48 @@ pub(crate) fn policies(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     Ok(())
 }
 
+/// Only advice: the cluster cannot tell which of the restored differences were intended.
+pub(crate) fn recovery(facts: &Facts, checked: &mut Checked) -> Fact<()> {
+    const DONE: &str = "when all of these are done: holdfast delete sys/restore/status";
+    let Ok(status) = facts
+        .recovery
+        .as_ref()
+        .map_err(|why| checked.skip_harmless(why))
+    else {
+        return Ok(());
+    };
+    if status.repairing {
+        checked.skip_harmless("the leader has not yet examined the last restore or quorum recovery; check again in a minute");
+    }
+    for time in &status.lost_after {
+        checked.add(Weight::Advice, format!("A restore or a quorum recovery has lost changes after {time}, and it is not known which"),
+            "transit key versions, certificate revocations, deleted logins, incidents, root passwords and leases can be among them",
+            format!("find them in the audit log, and repeat them; {DONE}"));
+    }
+    for difference in &status.differences {
+        if let Some((why, fix)) = difference.follow_up() {
+            checked.add(
+                Weight::Advice,
+                difference.to_string(),
+                why,
+                format!("{fix}; {DONE}"),
+            );
+        }
+    }
+    for path in &status.paused_mounts {
+        checked.add(
+            Weight::Advice,
+            format!("The restored mount {path} is paused"),
+            "it rotates nothing, and its CRLs expire",
+            format!("disable it, or see: holdfast operator resume --mount {path} --dry-run"),
+        );
+    }
+    if status.deleted_mount_retention.is_none() {
+        checked.add(Weight::Advice, "Disabling a mount erases its data at once", "only a snapshot can undo a mistake", "once all nodes are upgraded: holdfast cluster settings --deleted-mount-retention 168h (0 keeps it so)");
+    }
+    Ok(())
+}
+
 pub(crate) fn jobs(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     let jobs = facts.jobs.as_ref()?;
     if jobs.includes_child_namespaces != Some(true) {

@@ -35,8 +35,13 @@ pub struct KvRestore<'a> {
     /// The state in the snapshot.
     pub snapshot: &'a mut Txn,
     /// Finds the mount of a live context in the snapshot.
-    pub find_mount: fn(&mut SysContext<'_>, &mut Txn) -> Result<Arc<MountEntry>, Refusal>,
+    pub find_mount: FindSavedMount,
 }
+
+type FindSavedMount = fn(
+    &mut SysContext<'_>,
+    &mut Txn,
+) -> Result<(holdfast_types::NamespaceId, Arc<MountEntry>), Refusal>;
 
 /// The live side of a restore.
 struct LiveSecret {
@@ -57,13 +62,15 @@ impl KvRestore<'_> {
         rights.check((&place, "data"), Capability::Read, Object::new(), READ)?;
         let mount = Arc::clone(&place.mount);
         let ctx = &mut ctx.on_mount(&mount);
+        let (namespace, saved) = (self.find_mount)(ctx, self.snapshot)?;
         let source = Place {
-            mount: (self.find_mount)(ctx, self.snapshot)?,
+            mount: saved,
             kind: place.kind,
             path: place.path.clone(),
         };
         let then = &mut SysContext {
             txn: self.snapshot,
+            namespace,
             ..ctx.on_mount(&source.mount)
         };
         let Some(record) = history::record(then, &source)? else {

@@ -5,6 +5,7 @@
 //! answer, so all removed mounts and namespaces get their turn.
 
 use super::retained;
+use crate::base::mount_copies;
 use crate::features::anomalies::profiles_of_mount;
 use crate::features::quotas::{self, of_mount::HiddenQuotas};
 use crate::seal::keyring;
@@ -218,6 +219,9 @@ fn delete_data(txn: &mut Txn, namespace: NamespaceId, mount: MountId) -> Result<
         if txn.delete_below(&data, DELETED_AT_ONCE, REMOVED)? == DELETED_AT_ONCE {
             return Ok(());
         }
+    }
+    if let Some((entry, _)) = mounts::by_id(txn, namespace, mount)? {
+        txn.delete(&mount_copies::name(&entry))?;
     }
     mounts::forget(txn, namespace, mount)?;
     txn.delete(&entry(namespace, mount))

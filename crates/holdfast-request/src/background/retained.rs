@@ -4,12 +4,12 @@
 //! them commits, and a mount is either whole or gone.
 
 use super::removal;
-use crate::base::mount_retention;
+use crate::base::mount_retention::{self, retained as names};
 use crate::features::quotas::of_mount::HiddenQuotas;
-use holdfast_barrier::{Name, ScanGuard, Stored, Txn, TxnError};
+use holdfast_barrier::{ScanGuard, Stored, Txn, TxnError};
 use holdfast_contract::{MountEntry, mounts};
 use holdfast_lease::{Expiring, reschedule, unschedule};
-use holdfast_types::{Class, MountId, NamespaceId, rfc3339};
+use holdfast_types::{MountId, NamespaceId, rfc3339};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -41,10 +41,6 @@ pub(crate) struct CopyPosition {
     pub(crate) source: ([u8; 32], MountId),
     pub(crate) cursor: Vec<u8>,
     pub(crate) records: usize,
-}
-
-fn names(namespace: NamespaceId) -> Name {
-    Name::new(namespace, Class::Config).with("retained mount")
 }
 
 fn parse(id: &str) -> Result<MountId, TxnError> {

@@ -95,6 +95,7 @@ pub(crate) fn check_steps(ctx: &mut SysContext<'_>, route: &Route) -> Result<(),
         kind.class == KindClass::Auth || has_accounts(kind) || route.pattern.starts_with(ROTATE)
     });
     if changes {
+        ctx.mount.check_resumed()?;
         return check(ctx.txn, ctx.mount.id);
     }
     Ok(())

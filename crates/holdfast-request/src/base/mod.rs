@@ -9,6 +9,7 @@ pub(crate) mod load;
 mod lookups;
 pub(crate) mod metrics;
 pub(crate) mod migration;
+pub(crate) mod mount_copies;
 pub(crate) mod mount_retention;
 pub(crate) mod outbound;
 pub(crate) mod request;

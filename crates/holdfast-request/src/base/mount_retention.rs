@@ -33,3 +33,8 @@ pub(crate) fn set(txn: &mut Txn, retention: Duration) -> Result<(), TxnError> {
     }
     txn.store(&name(), &RetentionSeconds(retention.as_secs()))
 }
+
+/// The parent name of the records of `background/retained.rs`.
+pub(crate) fn retained(namespace: NamespaceId) -> Name {
+    Name::new(namespace, Class::Config).with("retained mount")
+}

@@ -14,6 +14,7 @@ pub(crate) fn check_room(
 ) -> Result<(), Refusal> {
     let stores = kind.is_some_and(|kind| kind.holds_client_data)
         || request.path.as_str() == "sys/migration/import"
+        || request.path.as_str() == "sys/restore/mount"
         || request.path.as_str().ends_with("sys/kv/copy")
         || request.path.as_str().ends_with("sys/kv/restore");
     let wraps =

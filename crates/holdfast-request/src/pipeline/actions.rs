@@ -138,6 +138,8 @@ impl Core {
             }
             NodeAction::ProbeSnapshot => snapshots.probe_saved(base, fields).await,
             NodeAction::LoadSnapshot => snapshots.load_snapshot(barrier, client).await,
+            NodeAction::SnapshotContents => snapshots.list_contents(base, client).await,
+            NodeAction::PreviewRestore => Box::pin(snapshots.preview_restore(base, client)).await,
             NodeAction::LoadedSnapshots => Ok(snapshots.loaded_snapshots()),
             NodeAction::UnloadSnapshot => snapshots.unload_snapshot(fields),
             NodeAction::SearchAudit => {

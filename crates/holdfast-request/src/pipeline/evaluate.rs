@@ -209,6 +209,7 @@ impl Evaluation<'_, '_> {
             if self.lookups.work() == Some(Work::Change) && self.txn.is_linearizable() {
                 outbound::check(self.txn, self.lookups)?;
                 migration::check(self.txn, mount.id)?;
+                mount.check_resumed()?;
             }
             return Err(Refusal::Waiting.into());
         }

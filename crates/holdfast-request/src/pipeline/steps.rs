@@ -144,6 +144,7 @@ fn follow_up(
             Next::Nothing
         }
         Some(FollowUp::Lease(lease)) => {
+            ctx.mount.check_resumed()?;
             leases::issue::lease(ctx, lease, call, reply)?.map_or(Next::Nothing, Next::CreateLease)
         }
         Some(FollowUp::Revoke(leases)) => Next::RevokeLeases(leases),

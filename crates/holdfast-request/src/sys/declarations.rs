@@ -137,9 +137,15 @@ fn described(route: &Route, mount: &str, acl: &Acl) -> Json {
             Operation::Scan | Operation::Patch => continue,
         };
         shown[operation] = Json::from(match (method.run, method.effect) {
-            (Run::OnNode(NodeAction::RestoreSnapshot { .. } | NodeAction::LoadSnapshot), _) => {
-                "upload"
-            }
+            (
+                Run::OnNode(
+                    NodeAction::RestoreSnapshot { .. }
+                    | NodeAction::LoadSnapshot
+                    | NodeAction::SnapshotContents
+                    | NodeAction::PreviewRestore,
+                ),
+                _,
+            ) => "upload",
             (Run::OnNode(_), _) => "node",
             (_, Effect::Read) => "reads",
             (_, Effect::Write | Effect::MayWrite) => "writes",

@@ -4,7 +4,7 @@ use super::mounts::check_path;
 use super::remount;
 use crate::background::removal;
 use crate::background::retained::{self, RetainedMount};
-use crate::base::mount_retention;
+use crate::base::{mount_copies, mount_retention};
 use holdfast_barrier::Txn;
 use holdfast_contract::fields::{in_path, text};
 use holdfast_contract::{
@@ -148,6 +148,14 @@ fn undelete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         );
     } else if retained.was_imported {
         mounts::mark_imported(ctx.txn, ctx.namespace, &entry.accessor)?;
+    }
+    if !entry.is_paused
+        && mount_copies::relatives(ctx.txn, &entry)?
+            .iter()
+            .any(|other| !other.entry.is_paused)
+    {
+        mount_copies::pause(ctx.txn, ctx.namespace, &mut entry, retained.deleted_ms)?;
+        warnings.push(format!("It is paused, because a copy of it has been in use. See `holdfast operator resume --mount {to} --dry-run`."));
     }
     removal::undo(ctx, ctx.namespace, &entry)?;
     if entry.path != old.path {

@@ -68,14 +68,20 @@ pub(crate) static ROUTES: &[Route] = &[
     .guard(Guard::AnyToken),
 ];
 
-/// Refuses query parameters that a route of this module would ignore, such as `?dry-run`: the caller
+/// Refuses query parameters that a route which moves, restores or purges data would ignore, such as `?dry-run`: the caller
 /// expects a dry run, and the secret would be moved. Handlers do not see the query.
 pub(crate) fn check_query(
     route: &Route,
     query: &[(String, String)],
     body: &Object,
 ) -> Result<(), Refusal> {
-    if !ROUTES.iter().any(|own| own.pattern == route.pattern) {
+    if !ROUTES
+        .iter()
+        .chain(super::restore::ROUTES)
+        .chain(super::deleted_mounts::ROUTES)
+        .filter(|own| !own.fields.is_empty())
+        .any(|own| own.pattern == route.pattern)
+    {
         return Ok(());
     }
     for (name, value) in query {
@@ -122,7 +128,7 @@ fn transfer(ctx: &mut SysContext<'_>, call: &Call, moves: bool) -> Result<Reply,
 }
 
 fn restore(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let snapshot = loaded::restore_source(ctx).lock().take();
+    let snapshot = loaded::take_source(ctx);
     check_route(ctx, call)?;
     if !call.fields.payload().is_empty() {
         return Err(Refusal::Invalid(
@@ -132,8 +138,7 @@ fn restore(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let restore = KvRestore {
         path: call.fields.text("path").unwrap_or_default(),
         dry_run: call.fields.boolean("dry_run") == Some(true),
-        snapshot: &mut snapshot
-            .ok_or_else(|| Refusal::field("read_snapshot_id", "is required in the query"))?,
+        snapshot: &mut snapshot?.1,
         find_mount: loaded::find_mount,
     };
     let writes = ctx.txn.write_count();

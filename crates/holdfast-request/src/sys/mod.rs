@@ -13,6 +13,7 @@ mod node;
 pub(crate) mod openapi;
 mod plugins;
 mod remount;
+mod restore;
 mod rotations;
 pub(crate) mod ui_headers;
 pub(crate) mod versions;
@@ -80,6 +81,8 @@ pub(crate) static SYSTEM: Kind = Kind::new(
         namespaces::ROUTES,
         wrapping::routes::ROUTES,
         remount::ROUTES,
+        restore::ROUTES,
+        snapshots::follow_ups::ROUTES,
         kv::ROUTES,
         snapshots::resume::ROUTES,
         migration::ROUTES,

@@ -6,6 +6,7 @@ use super::{authority, invitations, restored_ca};
 use crate::base::Base;
 use crate::base::transactions::DEADLINE;
 use crate::cluster::own_state::OwnState;
+use crate::cluster::snapshots::follow_ups::CarriedComparison;
 use authority::Authority;
 use holdfast_barrier::{CommitError, Freshness, Txn, TxnError};
 use holdfast_contract::Refusal;
@@ -27,10 +28,12 @@ pub(crate) fn collect(txn: &mut Txn) -> Result<Zeroizing<Vec<u8>>, TxnError> {
         next_id: invitations::next_id(txn)?,
         plans: plans::load(txn)?,
     };
-    let bytes = postcard::to_allocvec(&carried);
-    Ok(Zeroizing::new(
-        bytes.expect("plain data that postcard can encode"),
-    ))
+    let mut bytes = Zeroizing::new(
+        postcard::to_allocvec(&carried).expect("plain data that postcard can encode"),
+    );
+    // Earlier releases ignore what follows.
+    bytes.append(&mut txn.unseal().memory::<CarriedComparison>().0.lock());
+    Ok(bytes)
 }
 
 /// After a restore, puts back what the cluster knew of its members. `trusted_pem` are the authorities that this node trusts:
@@ -49,8 +52,11 @@ pub(crate) async fn restore_members(
     }
     let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
     let taken = txn.take_carried()?;
-    let carried = taken.and_then(|bytes| postcard::from_bytes::<Carried>(&bytes).ok());
-    if let Some(carried) = carried {
+    let carried = taken
+        .as_ref()
+        .and_then(|bytes| postcard::take_from_bytes::<Carried>(bytes).ok());
+    if let Some((carried, comparison)) = carried {
+        CarriedComparison::store(&mut txn, comparison)?;
         invitations::continue_at(&mut txn, carried.next_id)?;
         plans::store(&mut txn, &carried.plans)?;
         let restored = authority::find(&mut txn)?.map(|known| (*known).clone());

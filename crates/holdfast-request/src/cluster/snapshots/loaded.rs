@@ -8,23 +8,28 @@ use holdfast_barrier::snapshot::{OpenError, OpenSnapshot};
 use holdfast_barrier::{Barrier, Txn};
 use holdfast_contract::{
     Call, Client, Effect, Fields, Lookups, Method, MountEntry, Refusal, Reply, RouteFn, SysContext,
-    Upload, mounts,
+    Upload, mounts, namespaces,
 };
 use holdfast_types::hyphenated;
-use holdfast_types::rfc3339;
+use holdfast_types::{NamespaceId, rfc3339};
 use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// Maximum number of loaded snapshots per node.
 const LOADED_MAX: usize = 4;
+/// Maximum number of IDs of loaded snapshots per node. A file that is loaded again gets another ID, but is stored once.
+const LOADS_MAX: usize = 64;
 const LOADED_TIME: Duration = Duration::from_hours(1);
 /// The parameter with which clients read from a snapshot, as in Vault Enterprise.
 const PARAMETER: &str = "read_snapshot_id";
-/// The route of `sys/` whose handler sees both the live state and a snapshot.
+/// The routes of `sys/` whose handlers see both the live state and a snapshot.
 pub(crate) const RESTORE: &str = "kv/restore";
+pub(crate) const RESTORE_MOUNT: &str = "restore/mount";
+pub(crate) const RESTORE_POLICY: &str = "restore/policy";
 
 /// A snapshot that was loaded.
 pub(super) struct Loaded {
@@ -48,29 +53,38 @@ impl Loaded {
 }
 
 impl Snapshots {
+    /// Receives and checks the snapshot in the request's body.
+    pub(super) async fn receive_open(
+        &self,
+        barrier: &Barrier,
+        client: &Client,
+    ) -> Result<OpenSnapshot, Refusal> {
+        let parts = client.upload.as_ref().and_then(Upload::take);
+        let mut parts =
+            parts.ok_or_else(|| Refusal::Invalid("the body must be a snapshot".to_owned()))?;
+        let beginning = files::begin(&mut parts, BEGINNING_TIME, |_| true).await;
+        let beginning = beginning.map_err(not_received)?;
+        let path = self.upload_path(barrier)?;
+        let work = move || {
+            let (_, file) = files::receive(&path, beginning, parts)?;
+            Ok::<_, FileError>(OpenSnapshot::new(file)?)
+        };
+        blocking(work).await?.map_err(not_received)
+    }
+
     /// Loads the snapshot in the request's body.
     pub(crate) async fn load_snapshot(
         &self,
         barrier: &Barrier,
         client: &Client,
     ) -> Result<Reply, Refusal> {
-        let parts = client.upload.as_ref().and_then(Upload::take);
-        let mut parts =
-            parts.ok_or_else(|| Refusal::Invalid("the body must be a snapshot".to_owned()))?;
-        let beginning = files::begin(&mut parts, BEGINNING_TIME, |_| true).await;
-        let beginning = beginning.map_err(not_received)?;
+        let snapshot = self.receive_open(barrier, client).await?;
         let mut random = [0; 16];
         barrier.environment().fill(&mut random);
         let id = hyphenated(random);
-        let path = self.upload_path(barrier)?;
-        let work = move || {
-            let (_, file) = files::receive(&path, beginning, parts)?;
-            Ok::<_, FileError>(OpenSnapshot::new(file)?)
-        };
-        let snapshot = blocking(work).await?.map_err(not_received)?;
         // Shows whether the keys are right.
         barrier.begin_in(&snapshot).map_err(not_opened)?;
-        let loaded = Loaded {
+        let mut loaded = Loaded {
             id: id.clone(),
             until: Instant::now() + LOADED_TIME,
             snapshot,
@@ -79,8 +93,21 @@ impl Snapshots {
         let all = Arc::clone(&self.loaded);
         {
             let mut all = all.lock();
-            if all.len() >= LOADED_MAX {
-                let text = format!("this node has loaded {LOADED_MAX} snapshots; unload one first");
+            // Interrupted commands leave theirs loaded, which must not prevent the next attempt.
+            let same = all
+                .iter()
+                .find(|other| other.snapshot.end() == loaded.snapshot.end());
+            let files: BTreeSet<_> = all
+                .iter()
+                .map(|other| other.snapshot.end().digest)
+                .collect();
+            if let Some(same) = same.filter(|_| all.len() < LOADS_MAX) {
+                loaded.snapshot = same.snapshot.clone();
+            } else if files.len() >= LOADED_MAX || all.len() >= LOADS_MAX {
+                let text = format!(
+                    "this node has loaded {} snapshots; unload one first (sys/storage/raft/snapshot-load)",
+                    all.len()
+                );
                 return Err(Refusal::Unavailable(text));
             }
             all.push(loaded);
@@ -133,8 +160,16 @@ impl Snapshots {
             return handler.handle(ctx, call);
         };
         let begin = || barrier.begin_in(&self.find(id)?).map_err(not_opened);
-        if ctx.mount.path == "sys/" && call.path.as_str() == RESTORE {
-            *restore_source(ctx).lock() = Some(begin()?);
+        if ctx.mount.path == "sys/"
+            && [RESTORE, RESTORE_MOUNT, RESTORE_POLICY].contains(&call.path.as_str())
+        {
+            let file = self.find(id)?;
+            let txn = if call.path.as_str() == RESTORE {
+                begin()?
+            } else {
+                barrier.begin_in_whole(&file).map_err(not_opened)?
+            };
+            *source_slot(ctx).lock() = Some((file, txn));
             return handler.handle(ctx, call);
         }
         let kind = ctx.mount.kind(ctx.kinds);
@@ -144,9 +179,10 @@ impl Snapshots {
             ));
         }
         let mut txn = begin()?;
-        let mount = find_mount(ctx, &mut txn)?;
+        let (namespace, mount) = find_mount(ctx, &mut txn)?;
         let mut old = SysContext {
             txn: &mut txn,
+            namespace,
             lookups: &mut Lookups::default(),
             ..ctx.on_mount(&mount)
         };
@@ -157,20 +193,46 @@ impl Snapshots {
     }
 }
 
-/// Hands the state in the snapshot to the handler of [`RESTORE`]; `None` if the query names no snapshot.
-pub(crate) fn restore_source(ctx: &mut SysContext<'_>) -> Arc<Mutex<Option<Txn>>> {
+fn source_slot(ctx: &mut SysContext<'_>) -> Arc<Mutex<Option<(OpenSnapshot, Txn)>>> {
     ctx.confined().once(RESTORE, |_| Mutex::new(None))
 }
 
-/// The mount of a live context, as a snapshot has it.
+/// For the handlers of [`RESTORE`] and the like: the snapshot that the query names, and its state.
+pub(crate) fn take_source(ctx: &mut SysContext<'_>) -> Result<(OpenSnapshot, Txn), Refusal> {
+    let source = source_slot(ctx).lock().take();
+    source.ok_or_else(|| Refusal::field(PARAMETER, "is required in the query"))
+}
+
+/// The namespace of a live context, as a snapshot has it.
+fn find_namespace(ctx: &SysContext<'_>, snapshot: &mut Txn) -> Result<NamespaceId, Refusal> {
+    if snapshot.has_namespace(ctx.namespace)? {
+        return Ok(ctx.namespace);
+    }
+    // An earlier namespace at this path may have been another tenant's.
+    if ctx
+        .caller
+        .is_none_or(|caller| caller.home.id != NamespaceId::ROOT)
+    {
+        return Err(refuse(
+            "this namespace was created after the snapshot; only a token of the root namespace can read an earlier one with its path",
+        ));
+    }
+    let found = namespaces::at(snapshot, ctx.namespace_path)?;
+    Ok(found
+        .ok_or_else(|| refuse("the snapshot has no namespace with this path"))?
+        .id)
+}
+
+/// The mount of a live context with its namespace, as a snapshot has them.
 pub(crate) fn find_mount(
     ctx: &mut SysContext<'_>,
     snapshot: &mut Txn,
-) -> Result<Arc<MountEntry>, Refusal> {
+) -> Result<(NamespaceId, Arc<MountEntry>), Refusal> {
+    let namespace = find_namespace(ctx, snapshot)?;
     // The mount may have been moved or created again since.
-    let found = match mounts::by_id(snapshot, ctx.namespace, ctx.mount.id)? {
+    let found = match mounts::by_id(snapshot, namespace, ctx.mount.id)? {
         Some((mount, false)) => Some(mount),
-        _ => mounts::at(snapshot, ctx.namespace, &ctx.mount.path)?,
+        _ => mounts::at(snapshot, namespace, &ctx.mount.path)?,
     };
     let mount = found.ok_or(Refusal::NotFound)?;
     // Policies are those of the path where the mount is now.
@@ -181,14 +243,14 @@ pub(crate) fn find_mount(
     if (&mount.kind, &mount.version) != (&ctx.mount.kind, &ctx.mount.version) {
         return Err(refuse("the mount had another type then"));
     }
-    Ok(mount)
+    Ok((namespace, mount))
 }
 
 fn refuse(text: &str) -> Refusal {
     Refusal::Invalid(format!("parameter {PARAMETER}: {text}"))
 }
 
-fn not_opened(why: OpenError) -> Refusal {
+pub(super) fn not_opened(why: OpenError) -> Refusal {
     match why {
         OpenError::Begin(why) => Refusal::Unavailable(why.to_string()),
         OpenError::Txn(why) => why.into(),

@@ -2,7 +2,9 @@
 
 pub(crate) mod download;
 mod files;
+pub(crate) mod follow_ups;
 pub(crate) mod loaded;
+mod preview;
 pub(crate) mod restored;
 pub(crate) mod resume;
 mod retention;
@@ -18,7 +20,9 @@ use bytes::Bytes;
 use files::FileError;
 use futures::FutureExt as _;
 use futures::future::pending;
-use holdfast_barrier::snapshot::{Keep, RestoreError, Restorer, Snapshot, SnapshotWriter};
+use holdfast_barrier::snapshot::{
+    Keep, OpenSnapshot, RestoreError, Restorer, Snapshot, SnapshotWriter,
+};
 use holdfast_barrier::{Barrier, BeginError, CommitError};
 use holdfast_contract::{Client, Refusal, Reply, Upload};
 use holdfast_types::rfc3339;
@@ -135,7 +139,10 @@ impl Snapshots {
         };
         // The old state becomes a snapshot too. It may be damaged, which must not prevent its replacement.
         let swept = match restorer {
-            Restorer::Operator { .. } => revived::delete_all(base).await,
+            Restorer::Operator { .. } => {
+                carry_comparison(base, &file).await;
+                revived::delete_all(base).await
+            }
             Restorer::Anyone => Ok(()),
         };
         let index = base.barrier.replica().status().applied;
@@ -213,6 +220,21 @@ impl Snapshots {
         let name = format!(".upload-{}", hex::encode(random));
         Ok(self.directory()?.join(name))
     }
+}
+
+/// Leaves what the restore changes for `operator check`. A state that cannot be compared must still be replaceable.
+async fn carry_comparison(base: &Base, file: &File) {
+    let copy = file.try_clone();
+    let compared = async {
+        let opened = blocking(|| Ok(OpenSnapshot::new(copy?)?)).await?;
+        preview::compare(base, &opened.map_err(not_received)?).await
+    };
+    let preview = compared
+        .await
+        .inspect_err(|error| tracing::warn!(%error, "cannot compare the snapshot with the state"));
+    base.barrier
+        .memory::<follow_ups::CarriedComparison>()
+        .set(&preview.unwrap_or_default());
 }
 
 /// What a restore has paused, with the command and the path that resume it. The node is sealed, so it cannot tell which

@@ -4,9 +4,9 @@
 //! passwords of static roles, for example, may have been changed after it was saved. A correction
 //! outdates CRLs and the planned times of cron schedules.
 
-use super::revived;
+use super::{follow_ups, preview, revived};
 use crate::base::Base;
-use holdfast_barrier::{Name, Stored, Txn};
+use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_contract::{Job, Refusal, mounts};
 use holdfast_lease::jobs::run_by;
 use holdfast_types::{Class, MountId, NamespaceId};
@@ -72,7 +72,18 @@ async fn wake_all(base: &Base) -> Result<(), Refusal> {
             }
         }
     }
+    let roles = match preview::limited_roles(base, &mut base.begin_local()?, true).await {
+        // It must not make all jobs run again and again.
+        Err(Refusal::Txn(error @ TxnError::Corrupt(_))) => {
+            tracing::error!(%error, "cannot list the roles whose secret ids have ended");
+            Vec::new()
+        }
+        roles => roles?,
+    };
     base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+        if has_unnoted_loss(txn)? {
+            follow_ups::note_loss(txn, &roles)?;
+        }
         let at_ms = txn.now_ms();
         Ok(txn.store(&name(), &Woken { at_ms })?)
     })
@@ -81,9 +92,15 @@ async fn wake_all(base: &Base) -> Result<(), Refusal> {
 
 fn has_old_jobs(base: &Base) -> Result<bool, Refusal> {
     let mut txn = base.begin_local()?;
-    let last = txn.load::<Woken>(&name())?;
-    let last_ms = last.map_or(0, |last| last.at_ms);
-    Ok(txn.has_lost_history_since(last_ms) || txn.calendar().changed_ms() > last_ms)
+    Ok(has_unnoted_loss(&mut txn)? || txn.calendar().changed_ms() > woken_ms(&mut txn)?)
+}
+
+fn woken_ms(txn: &mut Txn) -> Result<u64, TxnError> {
+    Ok(txn.load::<Woken>(&name())?.map_or(0, |last| last.at_ms))
+}
+
+pub(super) fn has_unnoted_loss(txn: &mut Txn) -> Result<bool, TxnError> {
+    woken_ms(txn).map(|last_ms| txn.has_lost_history_since(last_ms))
 }
 
 fn mounts_with_jobs(

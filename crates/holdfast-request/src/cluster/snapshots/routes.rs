@@ -42,6 +42,20 @@ pub(crate) static NODE_ROUTES: &[Route] = &[
     )
     .guard(Guard::Sudo),
     Route::new(
+        "restore/contents",
+        "Lists the namespaces, mounts and policies of the snapshot in the body.",
+        &[],
+        &[Method::node(Operation::Write, NodeAction::SnapshotContents)],
+    )
+    .guard(Guard::Sudo),
+    Route::new(
+        "restore/preview",
+        "Says what a full restore of the snapshot in the body would discard, revert and revive.",
+        &[],
+        &[Method::node(Operation::Write, NodeAction::PreviewRestore)],
+    )
+    .guard(Guard::Sudo),
+    Route::new(
         "storage/raft/snapshot-load",
         "Loads a snapshot into this node for an hour. Clients then read secrets from it with the parameter `read_snapshot_id`.",
         &[],

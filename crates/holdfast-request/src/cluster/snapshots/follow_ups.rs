@@ -1,0 +1,144 @@
+//! `sys/restore/status`: what operators have left to do after a restore or a quorum recovery.
+//!
+//! A restore carries its comparison of the two states into the new one. Where there is none, the leader notes only the time
+//! after which changes are lost. Entries stay until an operator deletes them.
+
+use crate::base::{mount_copies, mount_retention};
+use holdfast_barrier::{Name, Stored, Txn, TxnError};
+use holdfast_contract::{Call, Guard, Refusal, Reply, Route, SysContext, SysMethod};
+use holdfast_types::{Class, NamespaceId, rfc3339};
+use holdfast_wire::undo::{RecoveryStatus, RestoreDifference, RestorePreview};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Maximum size in bytes of the list of what is left to do after restores. The rest is reported as unknown changes.
+const LIST_BYTES_MAX: usize = 256 * 1024;
+
+pub(crate) static ROUTES: &[Route] = &[Route::new(
+    "restore/status",
+    "Lists what is left to do after restores and quorum recoveries. A deletion marks all of it as done, except paused mounts.",
+    &[],
+    &[SysMethod::read(read), SysMethod::delete(clear)],
+).guard(Guard::Sudo)];
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct FollowUps {
+    /// Each a [`RestoreDifference`] in JSON.
+    differences: Vec<String>,
+    /// By the time of each loss: the time after which changes are missing, or `None` if `differences` has all of them.
+    losses: BTreeMap<u64, Option<u64>>,
+}
+
+impl Stored for FollowUps {
+    const VERSION: u8 = 1;
+}
+
+impl FollowUps {
+    fn load(txn: &mut Txn) -> Result<Self, TxnError> {
+        Ok(txn
+            .load(&name())?
+            .map(Arc::unwrap_or_clone)
+            .unwrap_or_default())
+    }
+
+    /// Returns whether all fit.
+    fn extend(&mut self, differences: &[RestoreDifference]) -> bool {
+        let mut bytes: usize = self.differences.iter().map(String::len).sum();
+        for text in differences
+            .iter()
+            .filter(|one| one.follow_up().is_some())
+            .map(|one| json!(one).to_string())
+        {
+            bytes += text.len();
+            if bytes > LIST_BYTES_MAX {
+                return false;
+            }
+            if !self.differences.contains(&text) {
+                self.differences.push(text);
+            }
+        }
+        true
+    }
+}
+
+fn name() -> Name {
+    Name::new(NamespaceId::ROOT, Class::Config).with("follow-ups of restores")
+}
+
+/// The comparison of the restore that this node is about to begin, as `members/carried.rs` carries it. Empty without one.
+#[derive(Default)]
+pub(crate) struct CarriedComparison(pub(crate) Mutex<Vec<u8>>);
+
+impl CarriedComparison {
+    pub(super) fn set(&self, preview: &RestorePreview) {
+        let mut list = FollowUps::default();
+        let is_all = list.extend(&preview.differences) && preview.complete;
+        *self.0.lock() = format!("[{is_all},[{}]]", list.differences.join(",")).into_bytes();
+    }
+
+    /// Stores what was carried. If it does not parse, [`note_loss`] reports the changes as unknown.
+    pub(crate) fn store(txn: &mut Txn, carried: &[u8]) -> Result<(), TxnError> {
+        let parsed = serde_json::from_slice::<(bool, Vec<RestoreDifference>)>(carried);
+        let (Ok((is_all, differences)), Some(loss)) = (parsed, txn.history_loss()) else {
+            return Ok(());
+        };
+        let mut list = FollowUps::load(txn)?;
+        if list.extend(&differences) && is_all && txn.was_restored_since(loss.at_ms) {
+            list.losses.insert(loss.at_ms, None);
+        }
+        txn.store(&name(), &list)
+    }
+}
+
+/// Notes the last loss of history, before or after [`CarriedComparison::store`].
+pub(super) fn note_loss(txn: &mut Txn, differences: &[RestoreDifference]) -> Result<(), TxnError> {
+    let Some(loss) = txn.history_loss() else {
+        return Ok(());
+    };
+    let mut list = FollowUps::load(txn)?;
+    if !list.extend(differences) || !list.losses.contains_key(&loss.at_ms) {
+        list.losses.insert(loss.at_ms, Some(loss.after_ms));
+    }
+    txn.store(&name(), &list)
+}
+
+fn is_repairing(txn: &mut Txn) -> Result<bool, TxnError> {
+    Ok(txn.has_carried()? || super::restored::has_unnoted_loss(txn)?)
+}
+
+fn read(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
+    ctx.require_root_namespace()?;
+    let list = FollowUps::load(ctx.txn)?;
+    let differences = list
+        .differences
+        .iter()
+        .map(|text| serde_json::from_str(text).ok());
+    Ok(Reply::json(json!(RecoveryStatus {
+        repairing: is_repairing(ctx.txn)?,
+        lost_after: list
+            .losses
+            .values()
+            .flatten()
+            .map(|at_ms| rfc3339(ctx.txn.date(*at_ms)))
+            .collect(),
+        differences: differences
+            .collect::<Option<_>>()
+            .ok_or(TxnError::Corrupt("follow-up"))?,
+        paused_mounts: mount_copies::paused(ctx.txn)?,
+        deleted_mount_retention: mount_retention::seconds(ctx.txn)?,
+    })))
+}
+
+fn clear(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
+    ctx.require_root_namespace()?;
+    if is_repairing(ctx.txn)? {
+        return Err(Refusal::Unavailable(
+            "the list is not complete yet; try again in some seconds".to_owned(),
+        ));
+    }
+    ctx.txn.delete(&name())?;
+    Ok(Reply::none())
+}

@@ -1,0 +1,360 @@
+//! Says what is in a snapshot, and what restoring it would change in the live state.
+
+use super::loaded::not_opened;
+use super::{READ_TIME, Snapshots, blocking};
+use crate::base::{Base, mount_retention};
+use holdfast_access::policies;
+use holdfast_barrier::snapshot::{OpenSnapshot, RecordDifference};
+use holdfast_barrier::{Freshness, Name, Txn};
+use holdfast_contract::{
+    Client, Kinds, Lookups, MountEntry, Namespace, Refusal, Reply, mounts, namespaces,
+};
+use holdfast_types::Class;
+use holdfast_wire::undo::RestoreEffect::{self, Discarded, Reverted, Revived};
+use holdfast_wire::undo::{RecordTopic, RestoreDifference, RestorePreview};
+use serde_json::{Value as Json, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Maximum number of records that the preview of a restore compares. With more, it is marked as incomplete.
+const COMPARED_MAX: usize = 20_000_000;
+/// Maximum number of entries in each list of the preview of a restore. With more, it is marked as incomplete.
+const LISTED_MAX: usize = 2_000;
+/// Maximum number of names that the preview of a restore gives for each kind of record in a mount. It counts all of them.
+const NAMES_MAX: usize = 20;
+
+impl Snapshots {
+    /// Lists the namespaces, mounts and policies of the snapshot in the request's body.
+    pub(crate) async fn list_contents(
+        &self,
+        base: &Base,
+        client: &Client,
+    ) -> Result<Reply, Refusal> {
+        let file = self.receive_open(&base.barrier, client).await?;
+        let mut saved = base.barrier.begin_in_whole(&file).map_err(not_opened)?;
+        blocking(move || {
+            let mut all = namespaces::with_root(&mut saved)?;
+            all.sort_by(|a, b| a.path.cmp(&b.path));
+            let shown = all.iter().map(|namespace| {
+                Txn::unverified(&mut saved, |txn| contents(&file, txn, namespace))
+            });
+            Ok(Reply::json(
+                json!({ "namespaces": shown.collect::<Result<Vec<_>, _>>()? }),
+            ))
+        })
+        .await?
+    }
+
+    /// Compares the snapshot in the request's body with the live state.
+    pub(crate) async fn preview_restore(
+        &self,
+        base: &Base,
+        client: &Client,
+    ) -> Result<Reply, Refusal> {
+        let file = self.receive_open(&base.barrier, client).await?;
+        let mut preview = compare(base, &file).await?;
+        let mut saved = base.barrier.begin_in_whole(&file).map_err(not_opened)?;
+        preview
+            .differences
+            .extend(limited_roles(base, &mut saved, false).await?);
+        preview.differences.sort_by_key(|one| one.topic);
+        Ok(Reply::json(json!(preview)))
+    }
+}
+
+fn contents(file: &OpenSnapshot, txn: &mut Txn, namespace: &Namespace) -> Result<Json, Refusal> {
+    let mut shown = BTreeMap::new();
+    for mount in mounts::committed(txn, namespace.id)?
+        .iter()
+        .filter(|mount| !mount.is_builtin())
+    {
+        let records = file.count_below(txn, &mounts::prefix(namespace.id, mount.id))?;
+        shown.insert(mount.path.clone(), json!({ "path": mount.path, "type": mount.kind, "version": mount.version, "description": mount.description, "records": records }));
+    }
+    let mut policies = policies::list(txn, namespace.id)?;
+    policies.retain(|name| name != "root");
+    Ok(
+        json!({ "path": namespace.path, "mounts": Vec::from_iter(shown.into_values()), "policies": policies }),
+    )
+}
+
+/// See [`holdfast_contract::Kind::limited_roles`].
+pub(super) async fn limited_roles(
+    base: &Base,
+    txn: &mut Txn,
+    only_ended: bool,
+) -> Result<Vec<RestoreDifference>, Refusal> {
+    let mut found = Differences::default();
+    for namespace in namespaces::with_root(txn)? {
+        Txn::unverified(txn, |txn| {
+            for mount in mounts::committed_within(txn, namespace.id, "auth/")? {
+                let Some(list) = mount.kind(&base.kinds).and_then(|kind| kind.limited_roles) else {
+                    continue;
+                };
+                for role in list(
+                    &mut base
+                        .context(txn, &mut Lookups::default(), namespace.id, &mount)
+                        .confined(),
+                    only_ended,
+                )? {
+                    found.add(
+                        RecordTopic::LimitedRoles,
+                        Discarded,
+                        &format!("{}{}", namespace.path, mount.path),
+                        &[role],
+                    );
+                }
+            }
+            Ok::<_, Refusal>(())
+        })?;
+        tokio::task::yield_now().await;
+    }
+    Ok(found.listed.into_values().collect())
+}
+
+pub(super) async fn compare(base: &Base, file: &OpenSnapshot) -> Result<RestorePreview, Refusal> {
+    let mut comparison = StateComparison {
+        saved: base.barrier.begin_in_whole(file).map_err(not_opened)?,
+        live: base.begin(Freshness::Linearizable, READ_TIME).await?,
+        kinds: Kinds::new(base.kinds.iter().collect()),
+        budget: COMPARED_MAX,
+        found: Differences::default(),
+    };
+    blocking(move || {
+        comparison.namespaces()?;
+        let Differences {
+            listed,
+            partial,
+            only_full,
+        } = comparison.found;
+        Ok(RestorePreview {
+            complete: comparison.budget > 0
+                && listed.len().max(partial.len()).max(only_full.len()) <= LISTED_MAX,
+            differences: listed.into_values().take(LISTED_MAX).collect(),
+            partial: partial.into_iter().take(LISTED_MAX).collect(),
+            only_full: only_full.into_iter().take(LISTED_MAX).collect(),
+            shares_changed: comparison.live.lacks_shares_of(&comparison.saved)?,
+            opens_old_state: comparison.live.is_opened_by(&mut comparison.saved)?,
+        })
+    })
+    .await?
+}
+
+#[derive(Default)]
+struct Differences {
+    listed: BTreeMap<(RecordTopic, RestoreEffect, String), RestoreDifference>,
+    partial: BTreeSet<String>,
+    only_full: BTreeSet<String>,
+}
+
+impl Differences {
+    fn add(&mut self, topic: RecordTopic, effect: RestoreEffect, path: &str, segments: &[String]) {
+        let new = || RestoreDifference {
+            topic,
+            effect,
+            path: path.to_owned(),
+            count: 0,
+            names: Vec::new(),
+        };
+        let known = self
+            .listed
+            .entry((topic, effect, path.to_owned()))
+            .or_insert_with(new);
+        known.count += 1;
+        if known.names.len() < NAMES_MAX && !segments.is_empty() {
+            known.names.extend(match topic {
+                // Lease IDs and role IDs grant something, and policies can hide the paths of secrets.
+                RecordTopic::Leases
+                | RecordTopic::Credentials
+                | RecordTopic::Secrets
+                | RecordTopic::Settings => None,
+                RecordTopic::Revocations => segments.last().cloned(),
+                RecordTopic::KeyVersions => Some(segments.join(" v")),
+                _ => Some(segments.join("/")),
+            });
+            known.names.sort_unstable();
+        }
+    }
+}
+
+const fn effect_of(difference: RecordDifference) -> RestoreEffect {
+    match difference {
+        RecordDifference::OnlyLive => Discarded,
+        RecordDifference::Changed => Reverted,
+        RecordDifference::OnlySaved => Revived,
+    }
+}
+
+/// The items of two lists by their IDs, each with what a restore does to it.
+fn paired<T, K: Ord>(
+    live: Vec<T>,
+    saved: Vec<T>,
+    id: fn(&T) -> K,
+    is_same: fn(&T, &T) -> bool,
+) -> Vec<(T, Option<RestoreEffect>)> {
+    let mut live: BTreeMap<K, T> = live.into_iter().map(|item| (id(&item), item)).collect();
+    let mut all = Vec::new();
+    for then in saved {
+        let effect = live.remove(&id(&then)).map_or(Some(Revived), |now| {
+            (!is_same(&now, &then)).then_some(Reverted)
+        });
+        all.push((then, effect));
+    }
+    all.extend(live.into_values().map(|now| (now, Some(Discarded))));
+    all
+}
+
+struct StateComparison {
+    live: Txn,
+    saved: Txn,
+    kinds: Kinds,
+    budget: usize,
+    found: Differences,
+}
+
+impl StateComparison {
+    fn namespaces(&mut self) -> Result<(), Refusal> {
+        let (live, saved) = (
+            namespaces::with_root(&mut self.live)?,
+            namespaces::with_root(&mut self.saved)?,
+        );
+        for (namespace, effect) in paired(live, saved, |one| one.id, |a, b| a.lock == b.lock) {
+            if let Some(effect) = effect {
+                self.found.add(
+                    RecordTopic::Namespaces,
+                    effect,
+                    "",
+                    std::slice::from_ref(&namespace.path),
+                );
+            }
+            // The keys of all namespaces would not fit the read sets.
+            Txn::unverified_in(
+                self,
+                |this| &mut this.live,
+                |this| {
+                    Txn::unverified_in(
+                        this,
+                        |this| &mut this.saved,
+                        |this| this.namespace(&namespace),
+                    )
+                },
+            )?;
+        }
+        Ok(())
+    }
+
+    fn namespace(&mut self, namespace: &Namespace) -> Result<(), Refusal> {
+        let (id, path) = (namespace.id, &namespace.path);
+        for (topic, name) in [
+            (RecordTopic::Policies, Name::new(id, Class::Policy)),
+            (
+                RecordTopic::Incidents,
+                Name::new(id, Class::Config).with("incident"),
+            ),
+        ] {
+            self.live.compare_with(
+                &mut self.saved,
+                &name,
+                &mut self.budget,
+                |difference, segments| {
+                    self.found.add(topic, effect_of(difference), path, segments);
+                    if topic == RecordTopic::Policies && difference != RecordDifference::OnlyLive {
+                        self.found
+                            .partial
+                            .insert(format!("policy {path}{}", segments.concat()));
+                    }
+                },
+            )?;
+        }
+        let enabled = |txn: &mut Txn| match txn.has_namespace(id)? {
+            true => mounts::committed(txn, id),
+            false => Ok(Vec::new()),
+        };
+        for (mount, effect) in paired(
+            enabled(&mut self.live)?,
+            enabled(&mut self.saved)?,
+            |one| one.id,
+            |a, b| {
+                *b == MountEntry {
+                    generation: b.generation,
+                    ..a.clone()
+                }
+            },
+        ) {
+            if ![mounts::SYSTEM, mounts::CUBBYHOLE].contains(&mount.id) {
+                self.mount(
+                    namespace,
+                    &mount,
+                    effect.filter(|effect| *effect == Reverted || !mount.is_builtin()),
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    fn mount(
+        &mut self,
+        namespace: &Namespace,
+        mount: &MountEntry,
+        effect: Option<RestoreEffect>,
+    ) -> Result<(), Refusal> {
+        let path = format!("{}{}", namespace.path, mount.path);
+        let topics = mount.kind(&self.kinds).map_or(&[][..], |kind| kind.topics);
+        let mut has_older_records = false;
+        self.live.compare_with(
+            &mut self.saved,
+            &mounts::prefix(namespace.id, mount.id),
+            &mut self.budget,
+            |difference, segments| {
+                let Some((folder, rest)) = segments.split_first() else {
+                    return;
+                };
+                let topic = topics
+                    .iter()
+                    .find(|(known, _)| known == folder)
+                    .map_or(RecordTopic::Settings, |(_, topic)| *topic);
+                let effect = effect_of(difference);
+                // Destroyed credentials stay denied.
+                if topic != RecordTopic::Bookkeeping
+                    && (topic != RecordTopic::Credentials || effect == Discarded)
+                {
+                    self.found.add(topic, effect, &path, rest);
+                    has_older_records |= effect != Discarded;
+                }
+            },
+        )?;
+        let leases = Name::new(namespace.id, Class::Lease).with(mount.id.to_string());
+        self.live.compare_with(
+            &mut self.saved,
+            &leases,
+            &mut self.budget,
+            |difference, _| {
+                self.found
+                    .add(RecordTopic::Leases, effect_of(difference), &path, &[])
+            },
+        )?;
+        if let Some(effect) = effect {
+            self.found.add(
+                RecordTopic::Mounts,
+                effect,
+                &namespace.path,
+                std::slice::from_ref(&mount.path),
+            );
+        }
+        let is_retained = effect == Some(Revived)
+            && namespaces::by_id(&mut self.live, namespace.id)?.is_some()
+            && self
+                .live
+                .peek(&mount_retention::retained(namespace.id).with(mount.id.to_string()))?
+                .is_some();
+        if is_retained {
+            self.found.partial.insert(format!("deleted mount {path}"));
+        }
+        if has_older_records || !is_retained && matches!(effect, Some(Reverted | Revived)) {
+            match mount.is_auth() || mount.is_builtin() {
+                true => self.found.only_full.insert(path),
+                false => self.found.partial.insert(format!("mount {path}")),
+            };
+        }
+        Ok(())
+    }
+}
