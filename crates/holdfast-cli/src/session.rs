@@ -132,6 +132,14 @@ impl Session {
         input::confirm(question, yes || self.is_vault())
     }
 
+    /// A path of this session's namespace, as the root namespace names it.
+    pub(crate) fn full_path(&self, path: &str) -> String {
+        match self.settings.namespace.trim_matches('/') {
+            "" | "root" => path.to_owned(),
+            namespace => format!("{namespace}/{}", path.trim_start_matches('/')),
+        }
+    }
+
     /// The same user in the root namespace.
     pub(crate) fn in_root_namespace(&self) -> Result<Self, Failure> {
         let settings = Settings {

@@ -8,7 +8,7 @@ use crate::send::{accept, headers, parse, read, url};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use std::fs::File;
-use std::io::{self, Read, Seek};
+use std::io::{self, Seek};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::sync::mpsc;
@@ -43,12 +43,21 @@ pub struct FileBody {
     left: u64,
 }
 
+/// Clones of a file share their position, and the reader of a refused upload may still run during the next one.
+fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+    #[cfg(unix)]
+    return std::os::unix::fs::FileExt::read_at(file, buffer, offset);
+    #[cfg(windows)]
+    return std::os::windows::fs::FileExt::seek_read(file, buffer, offset);
+}
+
 impl FileBody {
     /// A body with the whole content of a file. `sent` is called with the number of bytes read so far.
     ///
     /// # Errors
     /// When the file cannot be read.
     pub fn new(mut file: File, mut sent: impl FnMut(u64) + Send + 'static) -> io::Result<Self> {
+        // This fails for a pipe, whose length is unknown.
         file.rewind()?;
         let left = file.metadata()?.len();
         let (sender, parts) = mpsc::channel(PARTS_WAITING);
@@ -56,7 +65,7 @@ impl FileBody {
             let mut total = 0;
             loop {
                 let mut part = vec![0; PART_BYTES];
-                let part = file.read(&mut part).map(|length| {
+                let part = read_at(&file, &mut part, total).map(|length| {
                     part.truncate(length);
                     Bytes::from(part)
                 });

@@ -55,6 +55,9 @@ pub(crate) struct SettingsArgs {
     /// Whether writes need the same one of `create` and `update` as in Vault. Run `operator check` first.
     #[arg(long, value_name = "BOOL")]
     vault_create_update: Option<bool>,
+    /// How long a disabled mount can be undeleted, such as 168h. 0 erases its data at once.
+    #[arg(long, value_name = "DURATION")]
+    deleted_mount_retention: Option<String>,
     /// Settings to remove, such as `tls_names`.
     #[arg(long, value_name = "SETTING", value_delimiter = ',')]
     unset: Option<Vec<String>>,

@@ -11,6 +11,7 @@ mod cluster;
 mod cluster_settings;
 mod dashboard;
 mod debug;
+mod deleted_mounts;
 mod device;
 mod external_plugin;
 mod gameday;

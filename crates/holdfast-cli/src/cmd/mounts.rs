@@ -1,5 +1,6 @@
 //! `holdfast secrets` and `holdfast auth`: the mount table, which holds secrets engines and auth methods.
 
+use super::deleted_mounts::{self, Purge, Undelete};
 use super::paths::{self};
 use crate::cli::EXIT_REFUSED;
 use crate::dialect::Dialect;
@@ -25,23 +26,29 @@ pub(crate) struct Table {
     /// What the API paths of its mounts begin with.
     prefix: &'static str,
     noun: &'static str,
+    pub(super) command: &'static str,
+    pub(super) deleted_route: &'static str,
 }
 
 pub(crate) const SECRETS: Table = Table {
     route: "sys/mounts",
     prefix: "",
     noun: "secrets engine",
+    command: "secrets",
+    deleted_route: "sys/deleted-mounts",
 };
 pub(crate) const AUTH: Table = Table {
     route: "sys/auth",
     prefix: "auth/",
     noun: "auth method",
+    command: "auth",
+    deleted_route: "sys/deleted-auth",
 };
 
 #[derive(Subcommand)]
 pub(crate) enum Mounts {
     Enable(Enable),
-    /// Disable a mount and delete all its data.
+    /// Disable a mount, and revoke its leases and tokens. Its data is erased after the cluster's `deleted_mount_retention`.
     Disable {
         /// Mount path.
         path: String,
@@ -54,7 +61,12 @@ pub(crate) enum Mounts {
         /// Also show TTLs, options and versions.
         #[arg(long)]
         detailed: bool,
+        /// List the disabled mounts that can be undeleted.
+        #[arg(long, conflicts_with = "detailed")]
+        deleted: bool,
     },
+    Undelete(Undelete),
+    Purge(Purge),
     Tune(Tune),
     /// Move a mount and its data to another path. Policies that name the old path do not change.
     Move {
@@ -161,9 +173,13 @@ impl Mounts {
                 session.out.success(
                     &format!("Disabled (if it existed): {path}/"),
                     &format!("Disabled the {} (if it existed) at: {path}/", table.noun),
-                )
+                )?;
+                deleted_mounts::show_way_back(session, table, path).await
             }
-            Self::List { detailed } => list(session, table, detailed).await,
+            Self::Undelete(undelete) => undelete.run(session, table).await,
+            Self::Purge(purge) => purge.run(session, table).await,
+            Self::List { deleted: true, .. } => deleted_mounts::list(session, table).await,
+            Self::List { detailed, .. } => list(session, table, detailed).await,
             Self::Tune(Tune { path, settings }) => match settings.into_body()? {
                 body if body.is_empty() && !session.is_vault() => {
                     paths::show(

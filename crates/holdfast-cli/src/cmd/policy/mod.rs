@@ -1,7 +1,7 @@
 //! `holdfast policy`: access policies.
 
 mod files;
-mod lines;
+pub(super) mod lines;
 pub(super) mod log;
 mod replay;
 mod test;

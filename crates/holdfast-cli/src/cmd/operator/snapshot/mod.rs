@@ -1,5 +1,7 @@
 //! `holdfast operator snapshot`.
 
+mod partial;
+mod restore;
 mod s3;
 mod schedule;
 mod secrets;
@@ -10,6 +12,7 @@ use crate::failure::{Failure, cannot};
 use crate::input;
 use crate::new_file::{self, WriteMode};
 use crate::output::{plain_text, print_stderr};
+use crate::response::elements;
 use crate::session::Session;
 use clap::{Args, Subcommand};
 use holdfast_barrier::snapshot::{Snapshot, SnapshotEnd, SnapshotError, SnapshotHeader};
@@ -21,20 +24,15 @@ use std::io::{BufReader, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-const PAUSED: &str = "The snapshot is from another cluster, so outbound work is paused: rotation, lease revocation, secrets sync, jobs, and requests that change external systems.
-When the other cluster is out of service, resume it with: holdfast operator resume
-(compatibility.resume_after_restore in the node configuration restores without this pause.)";
-
 #[derive(Subcommand)]
 pub(crate) enum SnapshotCommand {
     /// Save a snapshot to a new file or a pipe, without interrupting the cluster.
     Save(OneFile),
     List(s3::List),
-    /// Show a snapshot's metadata, without a cluster.
-    Inspect(Source),
+    Inspect(Inspect),
     /// Verify the integrity of a whole snapshot and show which key shares open it, without a cluster.
     Verify(Source),
-    Restore(Restore),
+    Restore(restore::Restore),
     /// Manage automated snapshots.
     #[command(subcommand)]
     Schedule(schedule::Schedule),
@@ -64,33 +62,59 @@ impl Source {
     }
 }
 
-/// Restore the cluster from a snapshot, or individual secrets with --path.
-///
-/// The current state is first saved on the restoring node. The cluster is then sealed, and the
-/// snapshot's key shares unseal it. All tokens are revoked, but AppRole secret IDs stay valid, and
-/// accounts in external systems, such as database users, remain. If the command fails midway, run
-/// it again against any node.
-///
-/// A restore pauses the snapshot schedules until `holdfast operator snapshot schedule resume`.
-/// Restoring another cluster's snapshot also pauses outbound work until `holdfast operator resume`.
+/// Show a snapshot's metadata, without a cluster.
 #[derive(Args)]
-pub(crate) struct Restore {
+pub(crate) struct Inspect {
     #[command(flatten)]
     source: Source,
-    /// Allow a snapshot from another cluster, or one that needs previous key shares. An
-    /// uninitialized cluster does not need this flag.
+    /// Also list its namespaces, mounts and policies. This needs the unsealed cluster that saved it.
     #[arg(long)]
-    force: bool,
-    /// Skip the confirmation prompt.
-    #[arg(long)]
-    yes: bool,
-    /// Restore only the KV secrets at and below this path, such as secret/app. The cluster stays
-    /// online, and KV version 2 secrets get their versions and metadata back, and keep newer versions.
-    #[arg(long, value_name = "PATH", conflicts_with = "force", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    path: Option<String>,
-    /// With --path: only show what would be restored.
-    #[arg(long, requires = "path", conflicts_with = "force")]
-    dry_run: bool,
+    contents: bool,
+}
+
+impl Inspect {
+    async fn run(self, session: &Session) -> Result<(), Failure> {
+        let file = self.source.open().await?;
+        let (header, end) =
+            Snapshot::peek(&file).map_err(|why| invalid(&self.source.file, &why))?;
+        let mut shown = described(&header, &end, length_of(&file));
+        if !self.contents {
+            return show(session, &shown);
+        }
+        let namespaces =
+            upload(session, "sys/restore/contents", &file).await?["data"]["namespaces"].take();
+        if session.out.is_json() {
+            shown.insert("namespaces".to_owned(), namespaces);
+            return show(session, &shown);
+        }
+        show(session, &shown)?;
+        let mut rows = Vec::new();
+        for namespace in elements(&namespaces) {
+            let path = namespace["path"].as_str().unwrap_or_default();
+            let mut add = |what: &str, name: &str, detail| {
+                rows.push(vec![what.to_owned(), format!("{path}{name}"), detail])
+            };
+            if !path.is_empty() {
+                add("namespace", "", String::new());
+            }
+            for mount in elements(&namespace["mounts"]) {
+                add(
+                    "mount",
+                    &plain_text(&mount["path"]),
+                    format!(
+                        "{}, {} records",
+                        plain_text(&mount["type"]),
+                        mount["records"]
+                    ),
+                );
+            }
+            for policy in elements(&namespace["policies"]) {
+                add("policy", &plain_text(policy), String::new());
+            }
+        }
+        session.out.line("")?;
+        session.out.records(&["Kind", "Path", "Contents"], &rows)
+    }
 }
 
 /// Revoke all AppRole secret IDs that were issued before the last restore.
@@ -121,13 +145,7 @@ impl SnapshotCommand {
         match self {
             Self::Save(save) => save.save(session).await,
             Self::List(list) => list.run(session).await,
-            Self::Inspect(inspect) => {
-                let file = inspect.open().await?;
-                let length = length_of(&file);
-                let (header, end) =
-                    Snapshot::peek(&file).map_err(|why| invalid(&inspect.file, &why))?;
-                show(session, &described(&header, &end, length))
-            }
+            Self::Inspect(inspect) => inspect.run(session).await,
             Self::Verify(verify) => {
                 let file = verify.open().await?;
                 show(
@@ -205,65 +223,29 @@ fn cut_short(error: CallError) -> Failure {
     failure.with_vault_code(EXIT_REFUSED)
 }
 
-impl Restore {
-    async fn run(self, session: &Session) -> Result<(), Failure> {
-        let (file, name) = (self.source.open().await?, &self.source.file);
-        let length = length_of(&file);
-        let snapshot = check(name, &file)?;
-        if let Some(path) = &self.path {
-            let body = FileBody::new(file, |_| {}).map_err(cannot("read", name))?;
-            return secrets::restore(session, body, path, self.dry_run).await;
+/// A snapshot as the body of a request, which shows its progress.
+fn body_of(file: &File) -> Result<FileBody, Failure> {
+    let length = length_of(file);
+    let mut progress = Progress::new("sent", Some(length));
+    let sent = move |sent| {
+        progress.show(sent);
+        if sent == length {
+            progress.end();
         }
-        let question = format!(
-            "Replace the whole state of the cluster with that of cluster {} at {}? All tokens are revoked, and the cluster is sealed.",
-            snapshot.header.cluster_name,
-            rfc3339(snapshot.header.date())
-        );
-        session.confirm_unless_vault(&question, self.yes)?;
-        let mut progress = Progress::new("sent", Some(length));
-        let body = FileBody::new(file, move |sent| {
-            progress.show(sent);
-            if sent == length {
-                progress.end();
-            }
-        });
-        let body = body.map_err(cannot("read", name))?;
-        let path = if self.force {
-            "sys/storage/raft/snapshot-force"
-        } else {
-            "sys/storage/raft/snapshot"
-        };
-        let response = session.client.upload(path, body).await?;
-        if session.out.is_json() {
-            return session.out.body(response.body.as_ref());
-        }
-        let data = response.body.as_ref().and_then(|body| body.get("data"));
-        let text = |name: &str| data.and_then(|data| data.get(name)).map(plain_text);
-        let kept = text("old_state").filter(|kept| kept != "n/a");
-        if let Some(kept) = &kept {
-            let node = text("node_id").unwrap_or_default();
-            session
-                .out
-                .line(&format!("The old state is on node {node}: {kept}"))?;
-        }
-        session.out.line(&format!(
-            "Restored {} records. The cluster is sealed: {} of the {} key shares of the snapshot unseal it (holdfast operator unseal).\nAll previous tokens are revoked: log in again, or run `holdfast operator generate-root` if no user can.",
-            snapshot.end.records,
-            snapshot.seal.active.shares.threshold(),
-            snapshot.seal.active.shares.count(),
-        ))?;
-        session.out.line("Snapshot schedules are paused. Resume each with: holdfast operator snapshot schedule resume NAME")?;
-        if data.is_some_and(|data| data["outbound_paused"] == true) {
-            session.out.line(PAUSED)?;
-        }
-        if kept.is_some() && !self.force {
-            return Ok(());
-        }
-        session.out.line(&format!(
-            "If the snapshot is from another cluster, AppRole secret IDs that were destroyed after {} are valid again. To revoke all that predate the restore: holdfast operator snapshot end-secret-ids",
-            rfc3339(snapshot.header.date())
-        ))
-    }
+    };
+    file.try_clone()
+        .and_then(|file| FileBody::new(file, sent))
+        .map_err(|error| Failure::caused_by("cannot read the snapshot", &error))
+}
+
+/// Sends a snapshot to a route of the root namespace, and returns the body of the response.
+async fn upload(session: &Session, route: &str, file: &File) -> Result<Json, Failure> {
+    let response = session
+        .client
+        .with_namespace("")
+        .upload(route, body_of(file)?)
+        .await?;
+    Ok(session.accept(response)?.body.unwrap_or_default())
 }
 
 fn length_of(file: &File) -> u64 {

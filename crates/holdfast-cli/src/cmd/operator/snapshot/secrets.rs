@@ -5,8 +5,9 @@ use crate::failure::Failure;
 use crate::output::{one_line, plain_text, print_stderr};
 use crate::response::{elements, optional};
 use crate::session::Session;
-use holdfast_client::{CallError, FileBody, Request};
+use holdfast_client::{CallError, Request};
 use serde_json::{Value as Json, json};
+use std::fs::File;
 
 const LOAD: &str = "sys/storage/raft/snapshot-load";
 
@@ -16,7 +17,7 @@ type SecretOutcome = (String, Result<Json, CallError>);
 /// Restores the secret at a path, and all below it. A secret that fails does not stop the others.
 pub(super) async fn restore(
     session: &Session,
-    body: FileBody,
+    file: &File,
     path: &str,
     dry_run: bool,
 ) -> Result<(), Failure> {
@@ -24,12 +25,7 @@ pub(super) async fn restore(
     let mount = session
         .get(&format!("sys/internal/ui/mounts/{}", top.mount()))
         .await?;
-    let root = session.client.with_namespace("");
-    let loaded = root.upload(LOAD, body).await?;
-    let id = loaded
-        .data()
-        .and_then(|data| data.get("snapshot_id")?.as_str());
-    let id = id.ok_or_else(|| Failure::local("the server returned no snapshot id"))?;
+    let id = &load(session, file).await?;
     let restoring = Restoring {
         session,
         id,
@@ -39,11 +35,24 @@ pub(super) async fn restore(
         dry_run,
     };
     let outcomes = restoring.all(&top).await;
+    unload(session, id).await;
+    restoring.report(outcomes?)
+}
+
+/// Loads a snapshot into a node, and returns its ID.
+pub(super) async fn load(session: &Session, file: &File) -> Result<String, Failure> {
+    let loaded = super::upload(session, LOAD, file).await?;
+    loaded["data"]["snapshot_id"]
+        .as_str()
+        .map(str::to_owned)
+        .ok_or_else(|| Failure::local("the server returned no snapshot id"))
+}
+
+pub(super) async fn unload(session: &Session, id: &str) {
     let unload = Request::delete(&format!("{LOAD}/{id}")).query("must_exist", "true");
-    if let Err(error) = root.call(unload).await {
+    if let Err(error) = session.client.with_namespace("").call(unload).await {
         warn("the snapshot stays loaded for up to an hour", error);
     }
-    restoring.report(outcomes?)
 }
 
 fn warn(what: &str, error: CallError) {
