@@ -64,6 +64,10 @@ static NOTICES: &[(&str, &str)] = &[
     ("ok", "Done."),
     ("same", "Nothing was changed."),
     ("moved", "Moved."),
+    (
+        "remounted",
+        "Undeleted. Its earlier leases and tokens stay revoked.",
+    ),
     ("copied", "Copied."),
     ("rotated", "Rotated."),
     ("approved", "Approved."),

@@ -5,6 +5,7 @@ mod audit;
 pub(crate) mod calls;
 mod checklist;
 mod credentials;
+mod deleted_mounts;
 mod fields;
 mod game_days;
 mod leases;

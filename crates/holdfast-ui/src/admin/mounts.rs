@@ -1,6 +1,7 @@
 //! Secrets engines and auth methods: enable, tune, move and disable.
 
-use crate::api::{Client, Failure, encoded};
+use super::deleted_mounts;
+use crate::api::{Ask, Client, Failure, encoded};
 use crate::browser::Browser;
 use crate::generated::{Field, Fields, Kind, Mount, typed_name};
 use crate::kit::{
@@ -13,8 +14,8 @@ use serde_json::{Map, Value as Json, json};
 
 /// What differs between the two classes of mounts.
 pub(super) struct Class {
-    title: &'static str,
-    page: &'static str,
+    pub(super) title: &'static str,
+    pub(super) page: &'static str,
     /// The path of the API that lists and enables them.
     table: &'static str,
     /// Their key in the responses of `sys/internal/ui/`.
@@ -24,6 +25,10 @@ pub(super) struct Class {
     moves: &'static str,
     disables: &'static str,
     loss: &'static str,
+    /// The path of the API that lists the deleted ones.
+    pub(super) deleted: &'static str,
+    pub(super) undeletes: &'static str,
+    pub(super) purges: &'static str,
 }
 
 pub(super) static ENGINES: Class = Class {
@@ -34,7 +39,10 @@ pub(super) static ENGINES: Class = Class {
     prefix: "",
     moves: "secrets move",
     disables: "secrets disable",
-    loss: "All its secrets, keys and settings are deleted, and its leases are revoked. This cannot be undone.",
+    loss: "All its secrets, keys and settings are deleted, and its leases are revoked.",
+    deleted: "sys/deleted-mounts",
+    undeletes: "secrets undelete",
+    purges: "secrets purge",
 };
 
 pub(super) static AUTH: Class = Class {
@@ -45,7 +53,10 @@ pub(super) static AUTH: Class = Class {
     prefix: "auth/",
     moves: "auth move",
     disables: "auth disable",
-    loss: "All its users, roles and settings are deleted, and its tokens are revoked. This cannot be undone.",
+    loss: "All its users, roles and settings are deleted, and its tokens are revoked.",
+    deleted: "sys/deleted-auth",
+    undeletes: "auth undelete",
+    purges: "auth purge",
 };
 
 /// Types that cannot be moved or disabled.
@@ -93,7 +104,7 @@ impl Class {
         rights.may(path, capability) && (!needs_sudo || rights.may(path, "sudo"))
     }
 
-    fn url(&self, name: &str) -> String {
+    pub(super) fn url(&self, name: &str) -> String {
         url(self.page, &[("mount", name)])
     }
 
@@ -113,6 +124,9 @@ pub(super) async fn answer(
 ) -> Result<Reply, Failure> {
     if browser.query.has("new") {
         return Box::pin(new(browser, client, class)).await;
+    }
+    if browser.query.has("deleted") {
+        return Box::pin(deleted_mounts::answer(browser, client, class)).await;
     }
     let (mounts, is_complete) = match client.read(class.table).await {
         Err(failure) if failure.is_denied() => {
@@ -152,10 +166,15 @@ pub(super) async fn answer(
         class.table
     );
     let new = format!("{}?new", class.page);
+    let deleted = deleted_mounts::list(client, class).await;
     Page::new(class.title)
         .button_if(class.may(&rights, &example, "update"), "Enable", &new)
         .with_if(!is_complete, &Note::new("warn", &partial))
         .with(&List::new("", "There is none that you may see.").rows(rows))
+        .with_if(
+            deleted.is_some(),
+            &deleted.unwrap_or_else(|| List::new("", "")),
+        )
         .show(browser)
 }
 
@@ -205,7 +224,7 @@ fn written(mut body: Map<String, Json>) -> Map<String, Json> {
 }
 
 /// The path for a new mount, or for one that moves.
-fn new_path<'a>(browser: &'a Browser<'_>, field: &str) -> Result<&'a str, Failure> {
+pub(super) fn new_path<'a>(browser: &'a Browser<'_>, field: &str) -> Result<&'a str, Failure> {
     let name = typed_name(browser, field)?;
     // The API would take it for the settings of the mount above.
     if name.ends_with("/tune") {
@@ -340,6 +359,7 @@ impl One<'_> {
         let is_old =
             matches!(kind.as_str(), "kv" | "generic") && self.entry["options"]["version"] != "2";
         let moves = rights.may("sys/remount", "update") && rights.may("sys/remount", "sudo");
+        let way_back = deleted_mounts::way_back(self.client, class).await;
         Page::new(name)
             .under(class.title, class.page)
             .button_if(true, "Open", &class.contents(name))
@@ -349,7 +369,7 @@ impl One<'_> {
             .with_if(is_own && moves, &self.moving().failed(failure))
             .with_if(
                 is_own && class.may(&rights, &own, "delete"),
-                &self.disabling().failed(failure),
+                &self.disabling(&way_back).failed(failure),
             )
             .show(self.browser)
     }
@@ -393,8 +413,9 @@ impl One<'_> {
             }
             "disable" => {
                 confirmed(browser, name)?;
-                client.delete(&self.path()).await?;
-                (class.page.to_owned(), "gone")
+                let body = client.send(Ask::new("DELETE", &self.path())).await?;
+                return deleted_mounts::finished(browser, &body, class.page, ("gone", "Disabled"))
+                    .map(Some);
             }
             _ => return Ok(None),
         };
@@ -426,10 +447,10 @@ impl One<'_> {
             .command(&command)
     }
 
-    fn disabling(&self) -> Editor<'_> {
+    fn disabling(&self, way_back: &str) -> Editor<'_> {
         Editor::new(self.browser, "disable", "Disable")
             .title("Disable")
-            .intro(self.class.loss)
+            .intro(&format!("{} {way_back}", self.class.loss))
             .closed()
             .confirm(self.name)
             .command(&Command::new(self.client.namespace, self.class.disables).path(self.name))

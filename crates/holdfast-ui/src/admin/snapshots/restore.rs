@@ -8,11 +8,13 @@ use crate::kit::{Command, Editor, Facts, Input, List, Note, Page, Rights, Row};
 use crate::kit::{confirmed, correctable, done};
 use crate::reply::Reply;
 use crate::text::plain;
+use holdfast_wire::undo::RestorePreview;
 use serde_json::{Value as Json, json};
 
 pub(super) const HOME: &str = "/ui/admin/snapshots/restore";
 pub(super) const LOAD: &str = "sys/storage/raft/snapshot-load";
 const FORCE: &str = "sys/storage/raft/snapshot-force";
+const PREVIEW: &str = "sys/restore/preview";
 const SECRET_IDS: &str = "sys/storage/raft/snapshot-secret-ids";
 /// Maximum number of secrets that the web UI restores from a snapshot at once.
 const SECRETS_MAX: usize = 500;
@@ -31,7 +33,7 @@ pub(super) async fn answer(browser: &Browser<'_>, client: Client<'_>) -> Result<
         }
     }
     let failure = failure.as_ref();
-    let rights = Rights::ask(client, &[SNAPSHOT, FORCE, LOAD, SECRET_IDS]).await;
+    let rights = Rights::ask(client, &[SNAPSHOT, FORCE, LOAD, PREVIEW, SECRET_IDS]).await;
     let may = |path: &str| may_sudo(&rights, path, "update");
     let command = || Command::new("", "operator snapshot restore state.snapshot");
     let secrets = Editor::new(browser, "secrets", "Continue")
@@ -81,14 +83,49 @@ pub(super) async fn answer(browser: &Browser<'_>, client: Client<'_>) -> Result<
     page("Restore")
         .with_if(!may(SNAPSHOT) && !may(LOAD), &denied)
         .with_if(may(LOAD), &secrets)
+        .with_if(may(PREVIEW), &previewing(browser).failed(failure))
         .with_if(may(SNAPSHOT), &whole)
         .with_if(may_sudo(&rights, SECRET_IDS, "delete"), &secret_ids)
+        .show(browser)
+}
+
+fn previewing<'a>(browser: &'a Browser<'_>) -> Editor<'a> {
+    Editor::new(browser, "compare", "Compare")
+        .title("Preview a full restore")
+        .intro("Shows what it would discard and revive, and whether a partial restore would do.")
+        .closed()
+        .input(Input::file("file", "Snapshot"))
+        .command(&Command::new(
+            "",
+            "operator snapshot restore state.snapshot --dry-run",
+        ))
+}
+
+async fn preview(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure> {
+    let body = client.send(Ask::new("POST", PREVIEW).upload()).await?;
+    let preview: RestorePreview = holdfast_readiness::parse(PREVIEW, &body)
+        .map_err(|why| Failure::invalid(&why.to_string()))?;
+    let rows = preview
+        .differences
+        .iter()
+        .map(|one| Row::new(&one.to_string(), "").note(one.follow_up().map_or("", |(why, _)| why)));
+    let page = page("Preview: nothing was changed")
+        .under("Restore", HOME)
+        .with_if(
+            !preview.differences.is_empty(),
+            &List::new("", "").rows(rows),
+        );
+    preview
+        .conclusions()
+        .iter()
+        .fold(page, |page, text| page.with(&Note::new("warn", text)))
         .show(browser)
 }
 
 async fn act(browser: &Browser<'_>, client: Client<'_>, cluster: &str) -> Result<Reply, Failure> {
     match browser.action() {
         "secrets" => restore_secrets(browser, client).await,
+        "compare" => preview(browser, client).await,
         "restore" => {
             confirmed(browser, cluster)?;
             let path = if browser.form.has("force") {
