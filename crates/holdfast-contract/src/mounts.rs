@@ -811,5 +811,16 @@ mod tests {
         // Version 2 may end before allowed_managed_keys.
         let shorter = &again[..again.len() - 8];
         assert_eq!(MountEntry::decode(2, shorter).as_ref(), Some(&entry));
+        // The entry of a removed mount has no version of its own. Up to format 14, it is four bytes shorter, and a
+        // release ignores the members that follow those it knows.
+        let removed = postcard::to_allocvec(&Place::Removed(Box::new(entry.clone()))).unwrap();
+        for bytes in [
+            &removed[..removed.len() - 4],
+            &[&removed[..], &[0; 4]].concat(),
+        ] {
+            assert!(
+                matches!(Place::decode(2, bytes), Some(Place::Removed(found)) if *found == entry)
+            );
+        }
     }
 }
