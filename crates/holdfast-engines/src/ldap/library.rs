@@ -12,7 +12,9 @@ use crate::support::fields::{duration, flag, in_path, list};
 use crate::support::input;
 use crate::support::named::Named;
 use crate::support::storage::{Collection, Singleton};
-use holdfast_contract::{Call, Context, Field, Refusal, Reply, ScanGuard, Stored, normal_name};
+use holdfast_contract::{
+    Call, Context, Field, Refusal, Reply, STAMP_AHEAD_MS_MAX, ScanGuard, Stored, normal_name,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;
@@ -388,7 +390,8 @@ pub(super) fn take_back(
 /// Whether the passwords wait for [`renew_restored`].
 pub(super) fn is_outdated(ctx: &mut Context<'_>) -> Result<bool, Refusal> {
     let last_ms = RENEWED.load(ctx)?.map_or(0, |last| last.at_ms);
-    Ok(ctx.has_lost_history_since(last_ms.max(ctx.mount.created_ms)))
+    let created_ms = ctx.mount.created_ms.saturating_sub(STAMP_AHEAD_MS_MAX);
+    Ok(ctx.has_lost_history_since(last_ms.max(created_ms)))
 }
 
 /// Chooses other passwords for all accounts if history was lost since this was last done. The directory can have newer

@@ -429,7 +429,7 @@ fn set(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         ));
     }
     if !again {
-        association.schedule(ctx.stamp_ms());
+        association.schedule(ctx.now_ms());
     }
     if is_new {
         destination::touch(ctx, &id, &destination)?;

@@ -5,6 +5,7 @@ use super::remount;
 use crate::background::removal;
 use crate::background::retained::{self, RetainedMount};
 use crate::base::{mount_copies, mount_retention};
+use crate::features::quotas;
 use holdfast_barrier::Txn;
 use holdfast_contract::fields::{in_path, text};
 use holdfast_contract::{
@@ -137,6 +138,10 @@ fn undelete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         generation: old.generation + 1,
         ..(*old).clone()
     };
+    // As in a move, unless the rate limits of the namespaces above now apply to a successor.
+    if !mounts::any_within(ctx.txn, ctx.namespace, &old.path)? {
+        quotas::of_mount::follow(ctx.txn, ctx.namespace, &old, &path)?;
+    }
     let mut warnings = retained
         .quotas
         .put_back(ctx.txn, ctx.namespace, &old.path, &entry.path)?;

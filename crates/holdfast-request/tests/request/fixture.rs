@@ -213,6 +213,15 @@ impl TestCluster {
         self.post(&format!("sys/mounts/{path}"), body).await;
     }
 
+    /// From now on, disabling a mount erases its data.
+    pub(crate) async fn retain_no_mounts(&self) {
+        self.post(
+            "sys/cluster/settings",
+            json!({ "deleted_mount_retention": 0 }),
+        )
+        .await;
+    }
+
     /// Writes a policy.
     pub(crate) async fn policy(&self, node: &Node, name: &str, text: &str) {
         let path = format!("sys/policies/acl/{name}");
@@ -307,4 +316,10 @@ pub(crate) fn expect_not_found(result: Result<Reply, Refusal>) {
         Refusal::NotFound | Refusal::NoRoute(_) | Refusal::Misdirected(_)
     );
     assert!(is_404, "{refusal}");
+}
+
+#[track_caller]
+pub(crate) fn expect_text<T>(result: Result<T, Refusal>, text: &str) {
+    let refusal = result.err().expect("a refusal").to_string();
+    assert!(refusal.contains(text), "{refusal}");
 }

@@ -22,7 +22,7 @@ pub(crate) struct Rotate {
     /// Only show the keys in use and the progress of re-encryption.
     #[arg(long)]
     status: bool,
-    /// Only erase keys that rekeys have retired. Existing snapshots keep their copies.
+    /// Only erase keys that rekeys and --root-key have retired. Existing snapshots keep their copies.
     #[arg(long, value_name = "KEYS", conflicts_with_all = ["status", "root_key"])]
     erase_retired: Option<RetiredKeyKind>,
 }
@@ -58,7 +58,7 @@ impl Rotate {
             let request = Request::post("sys/rotate/root", json!({}));
             session.call(request).await?;
             return session.out.done(
-                "Rotated the root key. Key shares stay valid. Nodes that are offline for more than an hour must be unsealed with shares.\nPartial restore needs a snapshot with the new key. Next: holdfast operator snapshot save FILE",
+                "Rotated the root key. Key shares stay valid. Nodes that are offline for more than an hour must be unsealed with shares.\nThe previous root key is kept for partial restore. To erase it: holdfast operator rotate --erase-retired root-keys",
             );
         }
         if session.is_vault() {

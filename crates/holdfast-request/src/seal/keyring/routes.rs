@@ -49,7 +49,7 @@ pub(crate) static ROUTES: &[Route] = &[
     .guard(Guard::Sudo),
     Route::new(
         "rotate/retired/root-keys",
-        "Erases the root keys that rekeys retired. Partial restore from older snapshots then fails.",
+        "Erases the root keys that rekeys and rotations retired. Partial restore from older snapshots then fails.",
         &[],
         &[SysMethod::delete(erase_root_keys)],
     )

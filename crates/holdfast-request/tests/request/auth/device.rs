@@ -4,6 +4,7 @@ use crate::auth::approle::{OPERATOR, download, replacement, restore};
 use crate::features::leases::{accounts, cluster_with_accounts};
 use crate::fixture::{
     Node, TestCluster, Write, expect_denied, expect_not_found, expect_ok, expect_refusal,
+    expect_text,
 };
 use holdfast_contract::{Refusal, Reply};
 use rcgen::{CertificateParams, DnType, KeyPair};
@@ -85,10 +86,18 @@ async fn enrolled(cluster: &TestCluster, body: Json) -> Shown {
     device
 }
 
-#[track_caller]
-fn expect_text<T>(result: Result<T, Refusal>, text: &str) {
-    let refusal = result.err().expect("a refusal").to_string();
-    assert!(refusal.contains(text), "{refusal}");
+#[tokio::test]
+async fn device_of_an_undeleted_mount_can_be_revoked() {
+    let cluster = open().await;
+    let device = enrolled(&cluster, json!({ "token_type": "batch" })).await;
+    let before = device.log_in(&cluster.node).await.unwrap();
+    expect_ok(cluster.delete("sys/auth/device").await);
+    cluster.post("sys/deleted-auth/device", json!({})).await;
+    let after = device.log_in(&cluster.node).await.unwrap();
+    expect_denied(cluster.other.read(&before, "auth/token/lookup-self").await);
+    expect_ok(cluster.other.read(&after, "auth/token/lookup-self").await);
+    expect_ok(cluster.delete(DEVICE).await);
+    expect_denied(cluster.other.read(&after, "auth/token/lookup-self").await);
 }
 
 #[tokio::test]

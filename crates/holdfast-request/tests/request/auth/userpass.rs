@@ -171,6 +171,7 @@ async fn renewal_fails_after_policies_of_user_changed() {
 #[tokio::test]
 async fn disabling_auth_method_revokes_its_tokens() {
     let cluster = cluster_with_userpass().await;
+    cluster.retain_no_mounts().await;
     let before = cluster.records();
     let token = expect_ok(login(&cluster, "alice", "correct").await)
         .auth

@@ -542,3 +542,25 @@ async fn synced_secret_is_not_moved() {
     expect_ok(copies.remove("gcp-sm", json!({})).await);
     copies.post("sys/kv/move", paths()).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copy_is_compared_again_after_a_restore() {
+    let copies = Copies::open().await;
+    assert_eq!(copies.set("gitlab", false).await, "SYNCED");
+    let saved = crate::sys::snapshots::Saved::of(&copies.cluster).await;
+    copies.put("canary-2").await;
+    copies.leader().await;
+    let token = saved.restore(&copies.cluster).await;
+    let shown = async || {
+        status(
+            &saved
+                .node
+                .data(&token, "sys/sync/destinations/gitlab/prod/associations")
+                .await
+                .into(),
+        )
+    };
+    assert_eq!(shown().await, "PENDING");
+    saved.minutes_pass(&copies.cluster, &token).await;
+    assert_eq!(shown().await, "DRIFTED");
+}

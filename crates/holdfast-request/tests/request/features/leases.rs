@@ -418,6 +418,7 @@ async fn revoke_prefix_retries_what_the_cluster_gave_up() {
 #[tokio::test]
 async fn forced_revocation_completes_removal_of_mounts() {
     let cluster = TestCluster::open().await;
+    cluster.retain_no_mounts().await;
     cluster.set_time_ms(MINUTE_MS).await;
     let before = cluster.records();
     remove_with_lost_system(&cluster, "lost").await;
@@ -430,6 +431,7 @@ async fn forced_revocation_completes_removal_of_mounts() {
 #[tokio::test]
 async fn forced_revocation_can_spare_the_new_mount() {
     let cluster = TestCluster::open().await;
+    cluster.retain_no_mounts().await;
     cluster.set_time_ms(MINUTE_MS).await;
     let (node, root) = (&cluster.node, &cluster.root);
     let before = cluster.records();

@@ -71,6 +71,7 @@ async fn concurrent_nested_mounts_do_not_both_succeed() {
 #[tokio::test]
 async fn disabling_a_mount_deletes_all_its_records() {
     let cluster = TestCluster::open().await;
+    cluster.retain_no_mounts().await;
     let before = cluster.records();
     cluster.mount("gone", "2").await;
     for at in 0..9 {
@@ -94,6 +95,7 @@ async fn disabling_a_mount_deletes_all_its_records() {
 #[tokio::test]
 async fn stuck_leases_delay_no_removal_of_other_mounts() {
     let cluster = cluster_with_accounts("stuck mounts").await;
+    cluster.retain_no_mounts().await;
     let (node, root) = (&cluster.node, &cluster.root);
     let disable = async |mount: &str| {
         let path = format!("sys/mounts/{mount}");
@@ -123,6 +125,7 @@ async fn stuck_leases_delay_no_removal_of_other_mounts() {
 #[tokio::test]
 async fn concurrent_write_to_removed_mount_fails() {
     let cluster = TestCluster::open().await;
+    cluster.retain_no_mounts().await;
     let before = cluster.records();
     cluster.mount("gone", "1").await;
     let (other, root) = (Arc::clone(&cluster.other), cluster.root.clone());

@@ -35,20 +35,27 @@ fn upload(bytes: &[u8]) -> (Upload, mpsc::Sender<Bytes>) {
     (Upload::new(parts, wanted), sender)
 }
 
+/// Uploads a snapshot to a route.
+pub(crate) async fn send(
+    node: &Node,
+    token: &str,
+    path: &str,
+    file: &[u8],
+) -> Result<Reply, Refusal> {
+    let (upload, sender) = upload(file);
+    sender.try_send(Bytes::new()).unwrap();
+    node.adjusted(token, Write, path, json!({}), |incoming| {
+        incoming.client.upload = Some(upload)
+    })
+    .await
+    .result
+}
+
 /// Loads a snapshot of the present state, and returns its ID.
 pub(crate) async fn load(node: &Node, token: &str) -> String {
-    let (upload, sender) = upload(&save(node));
-    sender.try_send(Bytes::new()).unwrap();
-    let answer = node.adjusted(
-        token,
-        Write,
-        "sys/storage/raft/snapshot-load",
-        json!({}),
-        |incoming| {
-            incoming.client.upload = Some(upload);
-        },
-    );
-    let data = expect_ok(answer.await.result).data.unwrap();
+    let data = expect_ok(send(node, token, "sys/storage/raft/snapshot-load", &save(node)).await)
+        .data
+        .unwrap();
     data["snapshot_id"].as_str().unwrap().to_owned()
 }
 
@@ -155,7 +162,7 @@ async fn create_operator(cluster: &TestCluster) {
 /// A saved state, with a node that can restore it.
 pub(crate) struct Saved {
     pub(crate) node: Node,
-    state: Vec<u8>,
+    pub(crate) state: Vec<u8>,
     _dir: TempDir,
 }
 
