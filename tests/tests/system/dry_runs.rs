@@ -10,7 +10,7 @@ use std::process::Output;
 use tokio::process::Command;
 
 const STATE: &str = "secret/metadata?list=true secret/metadata/app/a sys/mounts sys/auth sys/policies/acl?list=true \
-    auth/token/accessors?list=true identity/entity/name/leaked sys/incident/open?list=true sys/migration";
+    auth/token/accessors?list=true identity/entity/name/leaked sys/incident/open?list=true sys/migration sys/restore/status";
 const AWS: &str = r#"{"SecretList":[{"Name":"a"}],"SecretString":"b"}"#;
 const MANIFEST: &str =
     r#"{"apiVersion":"v1","kind":"Secret","metadata":{"name":"a"},"stringData":{"a":"b"}}"#;
@@ -71,7 +71,12 @@ async fn dry_runs_change_nothing() {
     };
     for line in [
         "kv put secret/app/a v=1",
+        "secrets enable --path=old kv",
+        "write sys/policies/acl/old policy=#",
         "operator snapshot save old.snap",
+        "operator snapshot restore old.snap --mount=old --to=copy --yes",
+        "secrets disable old --yes",
+        "delete sys/policies/acl/old",
         "kv put secret/app/a v=2",
         "write identity/entity name=leaked",
     ] {

@@ -68,6 +68,7 @@ mod signing;
 mod snapshots;
 mod sync;
 mod ui;
+mod undo;
 mod unusual;
 mod upgrade;
 mod users_text;

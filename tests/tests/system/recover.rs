@@ -1,6 +1,6 @@
 //! Recovery from the loss of a majority, with the client program.
 
-use holdfast_tests::{Cluster, binary, eventually, until};
+use holdfast_tests::{Cluster, Http, binary, eventually, until};
 use serde_json::{Value as Json, json};
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
@@ -78,6 +78,7 @@ async fn two_of_five_nodes_go_on_without_the_others() {
         let path = format!("secret/data/k{n}");
         cluster.root(4).post(&path, secret).await.expect(200);
     }
+    let login = limited_login(&cluster.root(4)).await;
     for id in 1..=3 {
         cluster.node(id).kill();
     }
@@ -125,6 +126,7 @@ async fn two_of_five_nodes_go_on_without_the_others() {
             assert_eq!(read.expect(200).body["data"]["data"]["n"], json!(n));
         }
     }
+    lost_uses_are_assumed(&cluster, login).await;
     old_majority_is_shut_out(&mut cluster).await;
     let secret = json!({ "data": { "n": 1 } });
     cluster
@@ -133,6 +135,35 @@ async fn two_of_five_nodes_go_on_without_the_others() {
         .await
         .expect(200);
     cluster.root(4).get("secret/data/new").await.expect(200);
+}
+
+/// The body of a login with a new secret ID that has one use.
+async fn limited_login(root: &Http) -> Json {
+    root.post("sys/auth/approle", json!({ "type": "approle" }))
+        .await;
+    root.post(
+        "auth/approle/role/once",
+        json!({ "role_id": "once", "secret_id_num_uses": 1 }),
+    )
+    .await;
+    let made = root
+        .post("auth/approle/role/once/secret-id", json!({}))
+        .await
+        .expect(200);
+    json!({ "role_id": "once", "secret_id": made.body["data"]["secret_id"] })
+}
+
+async fn lost_uses_are_assumed(cluster: &Cluster, login: Json) {
+    let root = cluster.root(4);
+    root.post("auth/approle/login", login).await.expect(400);
+    root.post("auth/approle/login", limited_login(&root).await)
+        .await
+        .expect(200);
+    eventually("the list of what is left to do", async || {
+        let status = &root.get("sys/restore/status").await.body["data"];
+        status["lost_after"][0].is_string() && status["differences"][0]["names"] == json!(["once"])
+    })
+    .await;
 }
 
 /// Starts the three lost nodes. They have a majority of the old cluster.

@@ -189,6 +189,25 @@ async fn mount_is_enabled_tuned_moved_and_disabled(desk: &Desk) {
     assert!(desk.read("sys/auth").await["staff/"].is_object());
     browser.submit("disable", &[("confirm", "staff")]).await;
     assert!(desk.read("sys/auth").await["staff/"].is_null());
+    deletion_is_undone(desk, &mount).await;
+}
+
+async fn deletion_is_undone(desk: &Desk, mount: &Value) {
+    let browser = &desk.browser;
+    browser.screenshot("mounts-deleted").await;
+    browser.follow("a[href*='deleted=']").await;
+    browser.submit("undelete", &[("to", "token")]).await;
+    browser
+        .wait_for("[data-do=undelete]", "already in use")
+        .await;
+    browser.screenshot("mount-deleted").await;
+    browser.submit("undelete", &[("to", "staff")]).await;
+    browser.wait_for(".notice", "Undeleted").await;
+    assert_eq!(desk.read("sys/auth/staff").await, *mount);
+    browser.submit("disable", &[("confirm", "staff")]).await;
+    browser.follow("a[href*='deleted=']").await;
+    browser.submit("purge", &[("confirm", "staff")]).await;
+    assert_eq!(desk.read("sys/deleted-auth").await["mounts"], json!([]));
 }
 
 /// A write to a role of the PKI engine resets the fields that it leaves out.

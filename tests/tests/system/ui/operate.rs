@@ -446,6 +446,11 @@ async fn restore(site: &Site, snapshot: &str) {
     site.look("restore-preview").await;
     assert_eq!(site.password().await, "canary-2");
     site.open("admin/snapshots/restore").await;
+    browser.submit("compare", &[("file", snapshot)]).await;
+    browser
+        .wait_for("main", "Reverted in secret/: KV secrets")
+        .await;
+    site.open("admin/snapshots/restore").await;
     let confirmed = [
         ("path", "secret/app"),
         ("confirm", "secret/app"),

@@ -1,0 +1,335 @@
+//! Brings mounts and policies back with the CLI, while the cluster serves.
+#![expect(clippy::unwrap_used, reason = "a failed set-up should stop the test")]
+
+use crate::database_servers::DatabaseServer;
+use crate::everything;
+use crate::verdicts::assert_rule_fails;
+use holdfast_tests::{Cluster, Http, binary, eventually};
+use serde_json::{Value as Json, json};
+use std::process::Stdio;
+use tokio::process::Command;
+
+fn command(cluster: &Cluster, line: &str) -> Command {
+    let addresses = Vec::from_iter(cluster.nodes.iter().map(|node| node.api.as_str()));
+    let mut command = Command::new(binary());
+    command
+        .args(line.split(' '))
+        .current_dir(cluster.dir())
+        .stdin(Stdio::null())
+        .env("HOLDFAST_ADDR", addresses.join(","))
+        .env("HOLDFAST_TOKEN", &cluster.keys.root_token);
+    command
+}
+
+/// Runs a command that must succeed and print a text.
+async fn run(cluster: &Cluster, line: &str, expected: &str) {
+    let done = command(cluster, line).output().await.unwrap();
+    let text = String::from_utf8([done.stdout, done.stderr].concat()).unwrap();
+    assert!(
+        done.status.success() && text.contains(expected),
+        "{line}: {text}"
+    );
+}
+
+async fn post(root: &Http, path: &str, body: Json) -> Json {
+    let mut answer = root.post(path, body).await;
+    assert!(answer.status.is_success(), "{path}: {}", answer.text);
+    answer.body["data"].take()
+}
+
+async fn rekey(cluster: &Cluster) {
+    let root = cluster.root(1);
+    post(
+        &root,
+        "sys/rekey/init",
+        json!({ "secret_shares": 1, "secret_threshold": 1, "require_verification": true }),
+    )
+    .await;
+    let mut made = Json::Null;
+    for share in &cluster.keys.shares[..cluster.keys.threshold] {
+        made = root
+            .post("sys/rekey/update", json!({ "key": share }))
+            .await
+            .body;
+    }
+    post(
+        &root,
+        "sys/rekey/verify",
+        json!({ "key": made["keys"][0], "nonce": made["verification_nonce"] }),
+    )
+    .await;
+}
+
+/// The secrets engines, among which must be one of each type.
+async fn engines(root: &Http) -> serde_json::Map<String, Json> {
+    let mut mounts = root.get("sys/mounts").await.body["data"]
+        .as_object()
+        .unwrap()
+        .clone();
+    mounts.retain(|path, _| !["sys/", "identity/", "cubbyhole/"].contains(&path.as_str()));
+    for kind in root.get("sys/internal/ui/types").await.body["data"]["secret"]
+        .as_object()
+        .unwrap()
+        .keys()
+    {
+        assert!(
+            mounts
+                .values()
+                .any(|mount| kind.starts_with(mount["type"].as_str().unwrap())),
+            "{kind}"
+        );
+    }
+    mounts
+}
+
+/// Requests that only a resumed mount serves.
+async fn assert_served(root: &Http, is_paused: bool) {
+    let code = root.get("totp/code/shop").await.expect(200).body["data"].take();
+    for (path, body) in [
+        ("totp/code/shop", Some(code)),
+        (
+            "pki/issue/web",
+            Some(json!({ "common_name": "c.example.com" })),
+        ),
+        ("ssh/issue/dev", Some(json!({ "key_type": "ed25519" }))),
+        ("ssh/creds/otp", Some(json!({ "ip": "10.0.0.1" }))),
+        ("database/creds/app", None),
+        ("database/static-creds/app", None),
+        ("database/rotate-role/app", Some(json!({}))),
+    ] {
+        let answer = root
+            .send(if body.is_some() { "POST" } else { "GET" }, path, body)
+            .await;
+        let is_served = answer.status.is_success() && answer.body["data"]["valid"] != false;
+        assert_eq!(
+            (answer.text.contains("resume --mount"), is_served),
+            (is_paused, !is_paused),
+            "{path}: {}",
+            answer.status
+        );
+    }
+}
+
+#[tokio::test]
+async fn every_engine_returns_from_a_snapshot_before_a_rekey() {
+    let Some(postgres) = DatabaseServer::postgres() else {
+        return;
+    };
+    let cluster = Cluster::ready(1).await;
+    let root = cluster.root(1);
+    // Later formats add no engine, but a migration, which holds work back.
+    let mut requests = everything::write(&root, &postgres, 6).await;
+    let mounts = engines(&root).await;
+    // Static roles are rotated.
+    requests.retain(|line| {
+        mounts.keys().any(|path| line.contains(&format!(" {path}")))
+            && !line.contains("/static-")
+            && !line.contains("/rotation/")
+    });
+    requests.extend(mounts.keys().map(|path| {
+        format!(
+            "-uuid -accessor GET sys/mounts/{}",
+            path.trim_end_matches('/')
+        )
+    }));
+    let checks = everything::record(&root, requests).await;
+    let otp = post(&root, "ssh/creds/otp", json!({ "ip": "10.0.0.1" })).await;
+    run(&cluster, "operator snapshot save old.snap", "").await;
+    post(&root, "database/rotate-role/app", json!({})).await;
+    rekey(&cluster).await;
+    for path in mounts.keys() {
+        run(
+            &cluster,
+            &format!("secrets disable {path} --yes"),
+            "can be undone until",
+        )
+        .await;
+        run(&cluster, &format!("secrets purge {path} --yes"), "Purged").await;
+        run(
+            &cluster,
+            &format!("operator snapshot restore old.snap --mount {path} --yes"),
+            "is paused",
+        )
+        .await;
+    }
+    assert_served(&root, true).await;
+    assert_rule_fails("recovery", "pki/ is paused", &cluster).await;
+    for path in mounts.keys() {
+        run(
+            &cluster,
+            &format!("operator resume --mount {path}"),
+            "Resumed",
+        )
+        .await;
+    }
+    eventually("a valid static password", async || {
+        let answer = root.get("database/static-creds/app").await;
+        answer.body["data"]["password"]
+            .as_str()
+            .is_some_and(|password| postgres.sql("static", password, "SELECT 1").is_ok())
+    })
+    .await;
+    everything::verify(&root, &checks).await;
+    assert_served(&root, false).await;
+    root.post("ssh/verify", json!({ "otp": otp["key"] }))
+        .await
+        .expect(400);
+}
+
+async fn crl_number(root: &Http, mount: &str) -> u64 {
+    let pem = root.get(&format!("{mount}/crl/pem")).await.expect(200).text;
+    let der = x509_parser::pem::parse_x509_pem(pem.as_bytes())
+        .unwrap()
+        .1
+        .contents;
+    x509_parser::parse_x509_crl(&der)
+        .unwrap()
+        .1
+        .crl_number()
+        .unwrap()
+        .try_into()
+        .unwrap()
+}
+
+#[tokio::test]
+async fn commands_say_what_a_restore_would_lose() {
+    let cluster = Cluster::ready(1).await;
+    let root = cluster.root(1);
+    post(&root, "sys/namespaces/t", json!({})).await;
+    post(&root, "t/sys/mounts/pki", json!({ "type": "pki" })).await;
+    post(
+        &root,
+        "t/pki/root/generate/internal",
+        json!({ "common_name": "ca", "key_type": "ec" }),
+    )
+    .await;
+    post(
+        &root,
+        "t/pki/roles/any",
+        json!({ "allow_any_name": true, "key_type": "ec", "ttl": "1h" }),
+    )
+    .await;
+    post(
+        &root,
+        "t/sys/policies/acl/deploy",
+        json!({ "policy": "# old" }),
+    )
+    .await;
+    let issued = post(&root, "t/pki/issue/any", json!({ "common_name": "a" })).await;
+    let serial = issued["serial_number"].as_str().unwrap();
+    run(&cluster, "operator snapshot save old.snap", "").await;
+    post(&root, "t/pki/revoke", json!({ "serial_number": serial })).await;
+    post(
+        &root,
+        "t/sys/policies/acl/deploy",
+        json!({ "policy": "# new" }),
+    )
+    .await;
+    for (line, expected) in [
+        ("operator snapshot inspect old.snap --contents", "t/deploy"),
+        ("operator snapshot restore old.snap --dry-run", serial),
+        (
+            "operator snapshot restore old.snap --policy t/deploy --dry-run",
+            "# new",
+        ),
+        (
+            "operator snapshot restore old.snap --policy deploy --namespace t --yes",
+            ": restored",
+        ),
+        (
+            "operator snapshot restore old.snap --policy t/deploy",
+            "unchanged",
+        ),
+        (
+            "secrets disable pki --namespace t --yes",
+            "secrets undelete pki",
+        ),
+        ("secrets list --deleted --namespace t", "pki/"),
+        ("secrets undelete pki --namespace t", "Undeleted"),
+        (
+            "operator snapshot restore old.snap --mount t/pki --to copy --yes",
+            "another namespace",
+        ),
+        ("operator resume --mount copy --force", serial),
+    ] {
+        run(&cluster, line, expected).await;
+    }
+    let published = crl_number(&root, "t/pki").await;
+    eventually("a later CRL", async || {
+        crl_number(&root, "copy").await > published
+    })
+    .await;
+    post(
+        &root,
+        "sys/policies/acl/backup",
+        json!({ "policy": r#"path "sys/storage/*" { policy = "sudo" }"# }),
+    )
+    .await;
+    let made = root
+        .post("auth/token/create", json!({ "policies": "backup" }))
+        .await
+        .body;
+    let line = format!(
+        "operator snapshot restore old.snap --yes --token {}",
+        made["auth"]["client_token"].as_str().unwrap()
+    );
+    run(&cluster, &line, "comparison with the live state failed").await;
+    run(
+        &cluster,
+        "operator snapshot restore old.snap --dry-run",
+        "no live state to compare",
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn restore_of_a_mount_survives_the_loss_of_its_node_and_leader() {
+    let mut cluster = Cluster::ready(3).await;
+    let leader = cluster.leader().await;
+    let (root, value) = (
+        cluster.root(leader % 3 + 1),
+        json!({ "data": { "v": "a".repeat(530_000) } }),
+    );
+    // Each takes a step of its own.
+    for number in 0..40 {
+        post(&root, &format!("secret/data/{number}"), value.clone()).await;
+    }
+    run(&cluster, "operator snapshot save old.snap", "").await;
+    post(
+        &root,
+        "sys/audit/file",
+        json!({ "type": "file", "options": { "file_path": "audit.log" } }),
+    )
+    .await;
+    let addresses = [leader - 1, leader % 3]
+        .map(|at| cluster.nodes[at].api.as_str())
+        .join(",");
+    let restoring = command(
+        &cluster,
+        "operator snapshot restore old.snap --mount secret --to copy --yes",
+    )
+    .env("HOLDFAST_ADDR", addresses)
+    .stderr(Stdio::piped())
+    .spawn()
+    .unwrap();
+    let log = cluster.node(leader).data.join("audit/audit.log");
+    eventually("some steps", async || {
+        std::fs::read_to_string(&log)
+            .unwrap_or_default()
+            .matches("sys/restore/mount")
+            .count()
+            > 8
+    })
+    .await;
+    cluster.node(leader).kill();
+    let done = restoring.wait_with_output().await.unwrap();
+    assert!(
+        done.status.success() && String::from_utf8_lossy(&done.stderr).contains("Retrying"),
+        "{done:?}"
+    );
+    for number in 0..40 {
+        assert!(
+            root.get(&format!("copy/data/{number}")).await.body["data"]["data"] == value["data"]
+        );
+    }
+}
