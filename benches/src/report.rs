@@ -419,6 +419,18 @@ fn whole_state(out: &mut String, with: &WithSecrets) -> std::fmt::Result {
         ("snapshot saved", with.save_s, "s"),
         ("its size", with.snapshot_mib, "MiB"),
         ("most memory of a node meanwhile", with.save_peak_mib, "MiB"),
+        ("restore previewed", with.preview_s, "s"),
+        ("mount restored online", with.mount_s, "s"),
+        (
+            "most memory of a node meanwhile",
+            with.mount_peak_mib,
+            "MiB",
+        ),
+        (
+            "mount disabled and undeleted",
+            with.undelete_ratio,
+            "times as long as an empty one",
+        ),
         ("snapshot restored", with.restore_s, "s"),
         (
             "most memory of a node meanwhile",

@@ -30,6 +30,12 @@ pub(crate) struct WithSecrets {
     pub(crate) save_s: f64,
     pub(crate) snapshot_mib: f64,
     pub(crate) restore_s: f64,
+    /// Online: the preview of a full restore, and the restore of the mount to another path.
+    pub(crate) preview_s: f64,
+    pub(crate) mount_s: f64,
+    pub(crate) mount_peak_mib: f64,
+    /// Time to disable and undelete the mount, as a multiple of that for an empty one.
+    pub(crate) undelete_ratio: f64,
     /// Most resident memory of a node while the snapshot was saved, and while it was restored.
     pub(crate) save_peak_mib: f64,
     pub(crate) restore_peak_mib: f64,
@@ -72,6 +78,25 @@ pub(crate) async fn measure(count: u64) -> anyhow::Result<WithSecrets> {
     serving(&cluster, 3).await;
     figures.restart_s = started.elapsed().as_secs_f64();
 
+    measure_snapshots(cluster, figures).await
+}
+
+async fn measure_snapshots(
+    mut cluster: Cluster,
+    mut figures: WithSecrets,
+) -> anyhow::Result<WithSecrets> {
+    let (root, user) = (
+        cluster.root(1),
+        json!({ "password": "a long password", "token_policies": "op" }),
+    );
+    post(&root, "sys/auth/userpass", json!({ "type": "userpass" })).await?;
+    post(
+        &root,
+        "sys/policies/acl/op",
+        json!({ "policy": r#"path "*" { policy = "sudo" }"# }),
+    )
+    .await?;
+    post(&root, "auth/userpass/users/op", user.clone()).await?;
     let file = cluster.dir().join("state.snapshot");
     forget_peaks(&cluster)?;
     figures.save_s = snapshot(&cluster, &["save"], &file).await?;
@@ -80,11 +105,44 @@ pub(crate) async fn measure(count: u64) -> anyhow::Result<WithSecrets> {
     let bytes = std::fs::metadata(&file)?.len() as f64;
     figures.snapshot_mib = bytes / 1024.0 / 1024.0;
     progress("snapshot saved");
+    figures.preview_s = snapshot(&cluster, &["restore", "--dry-run"], &file).await?;
+    post(&root, "sys/mounts/empty", json!({ "type": "kv" })).await?;
+    figures.undelete_ratio =
+        undelete_s(&root, "secret").await? / undelete_s(&root, "empty").await?;
     forget_peaks(&cluster)?;
     figures.restore_s = snapshot(&cluster, &["restore", "--yes"], &file).await?;
     figures.restore_peak_mib = peak_mib(&cluster)?;
     progress("snapshot restored");
+    cluster.wait_for_sealed_nodes(&[1, 2, 3]).await;
+    cluster.unseal(1).await;
+    let login = cluster.http(1).post("auth/userpass/login/op", user).await;
+    login.body["auth"]["client_token"]
+        .as_str()
+        .unwrap_or_default()
+        .clone_into(&mut cluster.keys.root_token);
+    forget_peaks(&cluster)?;
+    figures.mount_s = snapshot(
+        &cluster,
+        &["restore", "--mount=secret", "--to=copy", "--yes"],
+        &file,
+    )
+    .await?;
+    figures.mount_peak_mib = peak_mib(&cluster)?;
     Ok(figures)
+}
+
+/// The median time to disable and undelete a mount.
+async fn undelete_s(root: &Http, mount: &str) -> anyhow::Result<f64> {
+    let mut times = [0.0; 21];
+    for took in &mut times {
+        (_, *took) = timed(async {
+            root.delete(&format!("sys/mounts/{mount}")).await;
+            post(root, &format!("sys/deleted-mounts/{mount}"), json!({})).await
+        })
+        .await?;
+    }
+    times.sort_by(f64::total_cmp);
+    Ok(times[times.len() / 2])
 }
 
 /// Sends a POST request for each number, spread over all running nodes. Repeats those that fail.
