@@ -17,7 +17,7 @@ pub struct Mutant {
 }
 
 /// All seeded bugs.
-pub static MUTANTS: [Mutant; 37] = [
+pub static MUTANTS: [Mutant; 39] = [
     // A leader acknowledges a write as soon as it is in its own log.
     mutant("ack-before-quorum", "durability"),
     // The log reports entries as durable before they are synced.
@@ -68,6 +68,10 @@ pub static MUTANTS: [Mutant; 37] = [
     mutant("revocation-unguarded", "relations"),
     // A write that has scanned commits on stale state.
     mutant("scan-stale", "crl"),
+    // An undeleted auth method gets the token anchor that it had before.
+    mutant("undelete-same-anchor", "undelete"),
+    // The leader deletes the data of a mount that is retained.
+    mutant("undelete-data-erased", "undelete"),
     // A rekey wraps the same root key for the new shares.
     mutant("rekey-keeps-keys", "unsealing"),
     // The health model takes every link between two running nodes for working.

@@ -164,6 +164,12 @@ fn observed(
             "every rotated CRL had all acknowledged revocations",
             reported("crl"),
         ),
+        (
+            "undelete",
+            count("mount-deletion"),
+            "every deleted mount was whole or gone, without its credentials",
+            reported("undelete"),
+        ),
         ("answers", asked, "every response was documented", answers),
         (
             "processes",

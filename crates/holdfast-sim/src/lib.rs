@@ -23,6 +23,7 @@ mod can_stop;
 mod clock_steps;
 mod cluster;
 mod committed_log;
+mod deleted_mounts;
 mod dependents;
 mod evidence;
 mod expiry;

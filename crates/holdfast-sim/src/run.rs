@@ -4,6 +4,7 @@ use crate::accounts;
 use crate::can_stop;
 use crate::clock_steps;
 use crate::cluster::Cluster;
+use crate::deleted_mounts;
 use crate::dependents;
 use crate::evidence;
 use crate::expiry;
@@ -399,6 +400,7 @@ async fn start(cluster: &Cluster, rng: &Rng, options: Options) -> Result<Workloa
     let started = async {
         accounts::enable(cluster).await?;
         dependents::enable(cluster).await?;
+        deleted_mounts::enable(cluster).await?;
         let nodes = Arc::new(cluster.clone());
         // The nodes are unsealed by `operator` and `unseal_all`.
         let no_holders = (Vec::new(), 0);
@@ -436,6 +438,7 @@ async fn run_faults(cluster: &Cluster, faults: &mut Faults, rng: &Rng, options: 
     }
     others.spawn(policies::run(cluster.clone()));
     others.spawn(dependents::run(cluster.clone()));
+    others.spawn(deleted_mounts::run(cluster.clone()));
     others.spawn(relations::run(cluster.clone()));
     if options.read_leases {
         others.spawn(expiry::run(cluster.clone()));

@@ -22,7 +22,7 @@ const RESTORES_PERCENT: u64 = 35;
 /// Time between two attempts.
 const PAUSE: Duration = Duration::from_millis(250);
 /// Operations that must succeed in some run of a sweep.
-const OPERATIONS: [&str; 10] = [
+const OPERATIONS: [&str; 13] = [
     "rekey",
     "verified-rekey",
     "key-ring-rotation",
@@ -33,6 +33,9 @@ const OPERATIONS: [&str; 10] = [
     "revocation-with-leases",
     "crl-rotation",
     "relations-check",
+    "mount-deletion",
+    "mount-undelete",
+    "mount-purge",
 ];
 
 /// What the operator did.
