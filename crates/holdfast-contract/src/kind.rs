@@ -82,6 +82,8 @@ const LOGIN_TOPICS: &[(&str, RecordTopic)] = &[
     ("user", RecordTopic::Logins),
     ("group", RecordTopic::Logins),
     ("role", RecordTopic::Logins),
+    ("users", RecordTopic::Logins),
+    ("teams", RecordTopic::Logins),
     ("crl", RecordTopic::Revocations),
     ("state", RecordTopic::Bookkeeping),
 ];

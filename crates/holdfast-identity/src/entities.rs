@@ -306,6 +306,8 @@ fn merge_aliases(
                     target.subject.aliases.remove(at);
                 }
                 Some((_, own)) if keep.contains(&own.id) => continue,
+                // Nobody can choose between two hidden aliases, and a purge would have removed both.
+                Some(_) if !store.visible_aliases(&source.subject)?.contains(&alias) => continue,
                 _ => {
                     let text = "both entities have an alias on the same mount; \
                         choose one with conflicting_alias_ids_to_keep";

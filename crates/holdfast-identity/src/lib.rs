@@ -45,6 +45,7 @@ pub static IDENTITY: Kind = Kind::new(
 .topics(&[
     ("entity", RecordTopic::Entities),
     ("group", RecordTopic::Groups),
+    ("mfa", RecordTopic::Mfa),
     ("entity-name", RecordTopic::Bookkeeping),
     ("entity-alias", RecordTopic::Bookkeeping),
     ("entity-login", RecordTopic::Bookkeeping),

@@ -130,7 +130,7 @@ fn follow(
         group: group.subject.id.clone(),
         generation: group.generation,
     };
-    let direct = store.direct_groups(entity)?;
+    let direct = store.stored_groups(entity)?;
     let others = direct
         .iter()
         .filter(|group| !group.subject.aliases.iter().any(of_mount));

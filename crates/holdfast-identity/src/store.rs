@@ -426,13 +426,20 @@ impl<'a> Store<'a> {
     /// The groups of an entity that exist and still contain it.
     pub(crate) fn direct_groups(&mut self, entity: &Entity) -> Result<Vec<Arc<Group>>, TxnError> {
         let mut groups = Vec::new();
-        for membership in &entity.groups {
-            if let Some(group) = self.get::<Group>(&membership.group)?
-                && group.generation == membership.generation
-                && !self.has_hidden_members(&group)?
-            {
+        for group in self.stored_groups(entity)? {
+            if !self.has_hidden_members(&group)? {
                 groups.push(group);
             }
+        }
+        Ok(groups)
+    }
+
+    /// Like [`Store::direct_groups`], with those of disabled auth methods.
+    pub(crate) fn stored_groups(&mut self, entity: &Entity) -> Result<Vec<Arc<Group>>, TxnError> {
+        let mut groups = Vec::new();
+        for membership in &entity.groups {
+            let group = self.get::<Group>(&membership.group)?;
+            groups.extend(group.filter(|group| group.generation == membership.generation));
         }
         Ok(groups)
     }

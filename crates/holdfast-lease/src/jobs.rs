@@ -118,6 +118,17 @@ pub fn report_failure(
     store(txn, namespace, mount, job, record, now_ms)
 }
 
+/// Makes the scheduled jobs of a mount due.
+///
+/// # Errors
+/// As [`load`].
+pub fn wake(txn: &mut Txn, namespace: NamespaceId, mount: MountId) -> Result<(), TxnError> {
+    for job in txn.list(&jobs(namespace, mount), ScanGuard::PointInTime)? {
+        run_by(txn, namespace, mount, &job.segment, txn.now_ms())?;
+    }
+    Ok(())
+}
+
 /// Ends the jobs of a removed mount.
 ///
 /// # Errors

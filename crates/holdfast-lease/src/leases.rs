@@ -113,11 +113,19 @@ pub fn store(
     let id = LeaseId::of(lease);
     reschedule(txn, namespace, lease.due_ms, due_ms, &id.expiring())?;
     lease.due_ms = due_ms;
-    if !lease.token_key.is_empty() {
-        let link = link(namespace, &lease.token_key, &id);
+    for owner in lease.token_key.lines() {
+        let link = link(namespace, owner, &id);
         txn.put(&link, Zeroizing::new(Vec::new()))?;
     }
     txn.store(&lease_name(namespace, &id), lease)
+}
+
+/// After a restore, a lease can have two owners, each on a line of its `token_key`.
+fn unlink(txn: &mut Txn, namespace: NamespaceId, lease: &Lease) -> Result<(), TxnError> {
+    lease
+        .token_key
+        .lines()
+        .try_for_each(|owner| txn.delete(&link(namespace, owner, &LeaseId::of(lease))))
 }
 
 /// Deletes the records of a revoked lease.
@@ -127,7 +135,7 @@ pub fn store(
 pub fn delete(txn: &mut Txn, namespace: NamespaceId, lease: &Lease) -> Result<(), TxnError> {
     let id = LeaseId::of(lease);
     reschedule(txn, namespace, lease.due_ms, None, &id.expiring())?;
-    txn.delete(&link(namespace, &lease.token_key, &id))?;
+    unlink(txn, namespace, lease)?;
     let counted = Counted::Lease(lease.mount, &lease.path);
     limits::give_back(txn, namespace, counted)?;
     txn.delete(&lease_name(namespace, &id))
@@ -218,6 +226,7 @@ pub fn end_of_token(
         if let Some(lease) = load(txn, namespace, &id)? {
             // Detach the lease from the token, so that the token's records can be deleted now.
             let mut lease = (*lease).clone();
+            unlink(txn, namespace, &lease)?;
             lease.token_key.clear();
             end_loaded(txn, namespace, lease)?;
         }
@@ -377,14 +386,14 @@ pub fn entity_owner(entity_id: &str) -> String {
     format!("entity {entity_id}")
 }
 
-/// Gives up to `limit` leases of a token to its entity, if it has one, and returns their number. They still end by `end_ms`.
+/// Gives up to `limit` leases of a token to other owners, and returns their number. They still end by `end_ms`.
 ///
 /// # Errors
 /// As [`load`].
-pub fn pass_to_entity(
+pub fn pass_on(
     txn: &mut Txn,
     token_key: &str,
-    entity_id: &str,
+    owners: &[String],
     end_ms: u64,
     limit: usize,
 ) -> Result<usize, TxnError> {
@@ -403,11 +412,7 @@ pub fn pass_to_entity(
             && let Some(lease) = load(txn, namespace, &id)?
         {
             let mut lease = Arc::unwrap_or_clone(lease);
-            lease.token_key = if entity_id.is_empty() {
-                String::new()
-            } else {
-                entity_owner(entity_id)
-            };
+            lease.token_key = owners.join("\n");
             lease.last_ms = lease.last_ms.min(end_ms);
             lease.expires_ms = lease.expires_ms.min(end_ms);
             let due_ms = lease.due_ms.map(|due_ms| due_ms.min(end_ms));

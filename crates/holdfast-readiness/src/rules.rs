@@ -308,8 +308,8 @@ pub(crate) fn recovery(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     }
     for time in &status.lost_after {
         checked.add(Weight::Advice, format!("A restore or a quorum recovery has lost changes after {time}, and it is not known which"),
-            "transit key versions, certificate revocations, deleted logins, incidents, root passwords and leases can be among them",
-            format!("find them in the audit log, and repeat them; {DONE}"));
+            "transit key versions, revocations of certificates, secret IDs, devices and (in a quorum recovery) tokens, deleted logins, incidents, root passwords and leases can be among them",
+            format!("find them in the audit log, and repeat them; after a restore into a new cluster, see holdfast operator snapshot end-secret-ids; {DONE}"));
     }
     for difference in &status.differences {
         if let Some((why, fix)) = difference.follow_up() {
@@ -325,7 +325,7 @@ pub(crate) fn recovery(facts: &Facts, checked: &mut Checked) -> Fact<()> {
         checked.add(
             Weight::Advice,
             format!("The restored mount {path} is paused"),
-            "it rotates nothing, and its CRLs expire",
+            "it runs no job, such as rotation or building CRLs",
             format!("disable it, or see: holdfast operator resume --mount {path} --dry-run"),
         );
     }

@@ -64,12 +64,13 @@ fn violations(txn: &mut Txn) -> Result<Vec<String>, TxnError> {
         // These outlive the tokens that the restore has revoked.
         let is_restored =
             txn.was_restored_since(lease.issued_ms.saturating_sub(STAMP_AHEAD_MS_MAX));
-        if !lease.token_key.is_empty() {
-            if !is_restored || !lease.token_key.starts_with("entity ") {
-                owners.push((format!("lease {id}"), lease.token_key.clone()));
+        for owner in lease.token_key.lines() {
+            if !is_restored || !owner.starts_with("entity ") {
+                owners.push((format!("lease {id}"), owner.to_owned()));
             }
-            expected.insert(format!("TokenLease {} {id}", lease.token_key));
-        } else if lease.expires_ms > txn.now_ms() && !is_restored {
+            expected.insert(format!("TokenLease {owner} {id}"));
+        }
+        if lease.token_key.is_empty() && lease.expires_ms > txn.now_ms() && !is_restored {
             // No workload gets leases with batch tokens.
             found.push(format!("lease {id} is valid without a token"));
         }

@@ -57,6 +57,9 @@ pub struct MountResume {
     /// Serial numbers that only another of these mounts has revoked.
     pub lost_revocations: Vec<String>,
     pub lost_revocation_count: usize,
+    /// Transit key versions and CA keys that only another of these mounts has.
+    pub lost_keys: Vec<String>,
+    pub lost_key_count: usize,
 }
 
 /// `sys/restore/preview`.
@@ -86,7 +89,7 @@ impl RestorePreview {
         let all = [
             (!self.complete, "The comparison is incomplete: there are too many records or differences.".to_owned()),
             (self.complete && self.differences.is_empty(), "Nothing that was compared differs.".to_owned()),
-            (true, "Not compared: audit devices, quotas, password policies, secrets sync, plugins, and mounts that are deleted in both states.".to_owned()),
+            (true, "Not compared: audit devices, quotas, password policies, secrets sync, plugins, and deleted mounts that only the snapshot retains.".to_owned()),
             (would_do && !partial.is_empty(), format!("A partial restore would do, without an outage ({online}): {partial}")),
             (would_do && partial.is_empty() && !self.differences.is_empty(), "No mount or policy of the snapshot was deleted or changed, so a partial restore has nothing to bring back.".to_owned()),
             (!would_do && !partial.is_empty(), format!("A partial restore brings these back, without an outage ({online}): {partial}")),
@@ -120,7 +123,9 @@ pub enum RecordTopic {
     Keys,
     Revocations,
     Incidents,
+    AuthMethods,
     Logins,
+    Mfa,
     Entities,
     Connections,
     Namespaces,
@@ -159,9 +164,11 @@ impl fmt::Display for RestoreDifference {
             RecordTopic::Incidents => "open incidents",
             RecordTopic::Logins => "logins (users, groups and roles)",
             RecordTopic::Entities => "entities",
+            RecordTopic::AuthMethods => "auth methods",
+            RecordTopic::Mfa => "MFA settings and enrollments",
             RecordTopic::Connections => "connection settings and root passwords",
             RecordTopic::Namespaces => "namespaces",
-            RecordTopic::Mounts => "mounts",
+            RecordTopic::Mounts => "secrets engines",
             RecordTopic::Policies => "policies",
             RecordTopic::Groups => "identity groups",
             RecordTopic::Leases => "leases",
@@ -201,7 +208,7 @@ impl RestoreDifference {
             (Topic::KeyVersions | Topic::Keys, Discarded | Reverted)
             | (Topic::TotpKeys, Discarded) => (
                 "other systems hold ciphertexts, certificates or codes of these keys",
-                "restore the mount from the before-restore file: holdfast operator snapshot restore FILE --mount PATH --to PATH",
+                "restore the mount from the before-restore file: holdfast operator snapshot restore FILE --mount PATH --to PATH (if the root key had changed since the snapshot, restore that file into a new cluster instead)",
             ),
             (Topic::KeyVersions | Topic::Keys, Revived) => (
                 "erased keys work again",
@@ -215,7 +222,12 @@ impl RestoreDifference {
                 "repeat holdfast incident revoke",
             ),
             (
-                Topic::Logins | Topic::Entities | Topic::Groups | Topic::Policies,
+                Topic::AuthMethods
+                | Topic::Namespaces
+                | Topic::Logins
+                | Topic::Entities
+                | Topic::Groups
+                | Topic::Policies,
                 Revived | Reverted,
             ) => (
                 "access that was removed, and old passwords, may work again",
@@ -224,6 +236,10 @@ impl RestoreDifference {
             (Topic::Settings, Reverted) if self.path.contains("auth/") => (
                 "its roles may grant what was taken from them",
                 "review them",
+            ),
+            (Topic::Mfa, _) => (
+                "logins may need no MFA code, or one of an old authenticator",
+                "review the enforcements and enrollments",
             ),
             (Topic::Connections, Reverted) => (
                 "the external system may refuse the old credential",

@@ -254,11 +254,26 @@ async fn commands_say_what_a_restore_would_lose() {
     ] {
         run(&cluster, line, expected).await;
     }
+    crl_numbers_only_grow(root).await;
+    failed_preview_does_not_prevent_a_restore(&cluster).await;
+}
+
+async fn crl_numbers_only_grow(root: Http) {
     let published = crl_number(&root, "t/pki").await;
     eventually("a later CRL", async || {
         crl_number(&root, "copy").await > published
     })
     .await;
+    let published = crl_number(&root, "copy").await;
+    root.delete("sys/mounts/copy").await.expect(204);
+    eventually("the original to pass it", async || {
+        crl_number(&root, "t/pki").await > published
+    })
+    .await;
+}
+
+async fn failed_preview_does_not_prevent_a_restore(cluster: &Cluster) {
+    let root = cluster.root(1);
     post(
         &root,
         "sys/policies/acl/backup",
@@ -273,9 +288,9 @@ async fn commands_say_what_a_restore_would_lose() {
         "operator snapshot restore old.snap --yes --token {}",
         made["auth"]["client_token"].as_str().unwrap()
     );
-    run(&cluster, &line, "comparison with the live state failed").await;
+    run(cluster, &line, "comparison with the live state failed").await;
     run(
-        &cluster,
+        cluster,
         "operator snapshot restore old.snap --dry-run",
         "no live state to compare",
     )

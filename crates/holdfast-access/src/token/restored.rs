@@ -4,9 +4,12 @@
 //! only a second one marks the tokens, which would revoke the leases of their descendants too.
 
 use super::imported::service::is_imported;
-use super::{Expiry, TokenRecord, is_anchor, revoke_later, token_name, tokens_name, validate};
+use super::{
+    Expiry, State, TokenRecord, is_anchor, load, revoke_later, token_name, tokens_name, validate,
+};
 use holdfast_barrier::{ScanGuard, Txn, TxnError};
 use holdfast_lease::leases;
+use std::sync::Arc;
 
 /// Number of tokens and leases that one transaction examines.
 const AT_ONCE: usize = 400;
@@ -42,11 +45,12 @@ impl RestoredTokenSweep {
                 if self.has_passed_leases {
                     revoke_later(txn, &key)?;
                 } else {
-                    let end_ms = match record.expiry {
-                        Expiry::At(end_ms) => end_ms,
-                        Expiry::Never | Expiry::WithMount => u64::MAX,
-                    };
-                    left -= leases::pass_to_entity(txn, &key, &record.entity_id, end_ms, left)?;
+                    let (heirs, end_ms) = Txn::unverified(txn, |txn| heirs(txn, record))?;
+                    // The commit must verify that the anchor is not being deleted.
+                    if let Some(heir) = heirs.last() {
+                        load(txn, heir)?;
+                    }
+                    left -= leases::pass_on(txn, &key, &heirs, end_ms, left)?;
                     if left == 0 {
                         self.cursor = before;
                     }
@@ -56,6 +60,26 @@ impl RestoredTokenSweep {
         }
         Ok(false)
     }
+}
+
+/// What could revoke the leases of a valid token, and still must: its entity and its nearest anchor. Also returns when the
+/// token or an ancestor expires.
+fn heirs(txn: &mut Txn, record: TokenRecord) -> Result<(Vec<String>, u64), TxnError> {
+    let mut heirs = Vec::from_iter(
+        (!record.entity_id.is_empty()).then(|| leases::entity_owner(&record.entity_id)),
+    );
+    let (mut next, mut end_ms) = (Some(Arc::new(record)), u64::MAX);
+    while let Some(record) = next.take().filter(|record| record.state == State::Live) {
+        if let Expiry::At(at_ms) = record.expiry {
+            end_ms = end_ms.min(at_ms);
+        }
+        match &record.parent {
+            Some(parent) if is_anchor(parent) => heirs.push(parent.clone()),
+            Some(parent) => next = load(txn, parent)?,
+            None => {}
+        }
+    }
+    Ok((heirs, end_ms))
 }
 
 /// Neither test is ever true of a later token. The second finds records that a key rotation has rewritten since.

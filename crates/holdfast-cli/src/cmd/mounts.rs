@@ -333,6 +333,9 @@ async fn list(session: &Session, table: Table, detailed: bool) -> Result<(), Fai
         let fields = ["/type", "/options/version", "/accessor", "/description"];
         let mut row = vec![path.clone()];
         row.extend(fields.map(text));
+        if mount["paused"] == true {
+            row[1].push_str(" (paused)");
+        }
         row
     };
     let mut rows: Vec<Vec<String>> = response.data().into_iter().flatten().map(row).collect();

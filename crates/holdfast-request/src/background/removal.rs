@@ -66,6 +66,7 @@ pub(crate) fn begin(
 ) -> Result<HiddenQuotas, TxnError> {
     mounts::remove(txn, namespace, mount)?;
     jobs::remove(txn, namespace, mount.id)?;
+    mount_copies::outdate_relatives(txn, mount)?;
     if mount.is_auth() {
         holdfast_access::revoke_mount_tokens(txn, mount)?;
     }

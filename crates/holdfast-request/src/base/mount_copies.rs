@@ -101,6 +101,26 @@ pub(crate) fn relatives(txn: &mut Txn, entry: &MountEntry) -> Result<Vec<Related
         .collect()
 }
 
+/// Called when a mount is disabled. What it has done in other systems is lost history to its relatives, also after its purge.
+pub(crate) fn outdate_relatives(txn: &mut Txn, entry: &MountEntry) -> Result<(), TxnError> {
+    if entry.is_paused || entry.is_auth() {
+        return Ok(());
+    }
+    for other in relatives(txn, entry)? {
+        let outdated = MountEntry {
+            history_lost_ms: txn.now_ms().max(1),
+            ..(*other.entry).clone()
+        };
+        if other.is_disabled {
+            mounts::store_removed(txn, other.namespace.id, &outdated)?;
+        } else {
+            mounts::replace(txn, other.namespace.id, &outdated)?;
+            holdfast_lease::jobs::wake(txn, other.namespace.id, outdated.id)?;
+        }
+    }
+    Ok(())
+}
+
 /// The full paths of the mounts that wait to be resumed.
 pub(crate) fn paused(txn: &mut Txn) -> Result<Vec<String>, TxnError> {
     let mut paths = Vec::new();

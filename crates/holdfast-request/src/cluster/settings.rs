@@ -350,10 +350,10 @@ fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         create_update::set(ctx.txn, as_vault)?;
     }
     if let Some(retention) = call.fields.duration(mount_retention::SETTING) {
-        if retention > mount_retention::RETENTION_MAX {
+        if retention > mount_retention::RETENTION_MAX || retention.subsec_nanos() > 0 {
             return Err(Refusal::field(
                 mount_retention::SETTING,
-                "must be at most 365 days",
+                "must be whole seconds, and at most 365 days",
             ));
         }
         mount_retention::set(ctx.txn, retention)?;

@@ -11,7 +11,7 @@ use crate::cluster::{members, snapshots, status};
 use crate::core::Core;
 use crate::features::audit_search;
 use crate::seal::{self, automatic, ceremonies, init, recipients, recovery};
-use crate::sys::{self, diagnostics, openapi};
+use crate::sys::{self, diagnostics, openapi, restore::contents};
 use crate::telemetry::{self, Sources};
 use holdfast_barrier::snapshot::Restorer;
 use holdfast_contract::{
@@ -138,7 +138,7 @@ impl Core {
             }
             NodeAction::ProbeSnapshot => snapshots.probe_saved(base, fields).await,
             NodeAction::LoadSnapshot => snapshots.load_snapshot(barrier, client).await,
-            NodeAction::SnapshotContents => snapshots.list_contents(base, client).await,
+            NodeAction::SnapshotContents => contents::list(snapshots, barrier, client).await,
             NodeAction::PreviewRestore => Box::pin(snapshots.preview_restore(base, client)).await,
             NodeAction::LoadedSnapshots => Ok(snapshots.loaded_snapshots()),
             NodeAction::UnloadSnapshot => snapshots.unload_snapshot(fields),

@@ -13,7 +13,7 @@ mod node;
 pub(crate) mod openapi;
 mod plugins;
 mod remount;
-mod restore;
+pub(crate) mod restore;
 mod rotations;
 pub(crate) mod ui_headers;
 pub(crate) mod versions;

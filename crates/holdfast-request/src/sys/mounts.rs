@@ -109,6 +109,9 @@ pub(crate) fn shown(entry: &MountEntry) -> Json {
         "config": config,
     });
     mount_settings::show_flags(entry, &mut mount);
+    if entry.is_paused {
+        mount["paused"] = true.into();
+    }
     mount
 }
 

@@ -52,6 +52,9 @@ impl Resume {
         if plan.lost_revocation_count > 0 {
             out.done(&format!("Certificate revocations that this mount lacks, and that you must repeat in it: {}\n  {}", plan.lost_revocation_count, plan.lost_revocations.join("\n  ")))?;
         }
+        if plan.lost_key_count > 0 {
+            out.done(&format!("Keys that this mount lacks. Keep the mount that has them; a rotation here reuses their version numbers: {}\n  {}", plan.lost_key_count, plan.lost_keys.join("\n  ")))?;
+        }
         if !plan.was_paused {
             out.done("The mount is not paused.")?;
         } else if self.dry_run {

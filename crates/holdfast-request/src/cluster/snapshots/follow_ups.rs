@@ -3,15 +3,18 @@
 //! A restore carries its comparison of the two states into the new one. Where there is none, the leader notes only the time
 //! after which changes are lost. Entries stay until an operator deletes them.
 
-use crate::base::{mount_copies, mount_retention};
+use super::{blocking, not_received, preview};
+use crate::base::{Base, mount_copies, mount_retention};
+use holdfast_barrier::snapshot::OpenSnapshot;
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_contract::{Call, Guard, Refusal, Reply, Route, SysContext, SysMethod};
 use holdfast_types::{Class, NamespaceId, rfc3339};
-use holdfast_wire::undo::{RecoveryStatus, RestoreDifference, RestorePreview};
+use holdfast_wire::undo::{RecoveryStatus, RestoreDifference};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::sync::Arc;
 
 /// Maximum size in bytes of the list of what is left to do after restores. The rest is reported as unknown changes.
@@ -44,6 +47,13 @@ impl FollowUps {
             .unwrap_or_default())
     }
 
+    fn parsed(&self) -> Option<Vec<RestoreDifference>> {
+        self.differences
+            .iter()
+            .map(|text| serde_json::from_str(text).ok())
+            .collect()
+    }
+
     /// Returns whether all fit.
     fn extend(&mut self, differences: &[RestoreDifference]) -> bool {
         let mut bytes: usize = self.differences.iter().map(String::len).sum();
@@ -73,21 +83,54 @@ fn name() -> Name {
 pub(crate) struct CarriedComparison(pub(crate) Mutex<Vec<u8>>);
 
 impl CarriedComparison {
-    pub(super) fn set(&self, preview: &RestorePreview) {
-        let mut list = FollowUps::default();
+    /// Compares a snapshot with the state. A state that cannot be compared must still be replaceable.
+    pub(super) async fn prepare(base: &Base, file: &File) {
+        let made = Self::make(base, file).await.inspect_err(
+            |error| tracing::warn!(%error, "cannot compare the snapshot with the state"),
+        );
+        *base.barrier.memory::<Self>().0.lock() = made.unwrap_or_default();
+    }
+
+    async fn make(base: &Base, file: &File) -> Result<Vec<u8>, Refusal> {
+        let copy = file.try_clone();
+        let file = blocking(|| Ok(OpenSnapshot::new(copy?)?))
+            .await?
+            .map_err(not_received)?;
+        let mut before = base.begin_local()?;
+        // What an earlier restore has lost is in neither of the two states.
+        let mut list = FollowUps::load(&mut before)?;
+        let preview = preview::compare(base, &file).await?;
         let is_all = list.extend(&preview.differences) && preview.complete;
-        *self.0.lock() = format!("[{is_all},[{}]]", list.differences.join(",")).into_bytes();
+        let later = base
+            .barrier
+            .replica()
+            .read_log(before.index(), LIST_BYTES_MAX)
+            .map_err(TxnError::from)?;
+        let unknown_after_ms = match later {
+            _ if !is_all => Some(file.header().time_ms),
+            Some(log) if log.transactions.is_empty() => None,
+            // The cluster has served meanwhile.
+            _ => Some(before.now_ms()),
+        };
+        Ok(postcard::to_allocvec(&(list, unknown_after_ms))
+            .expect("plain data that postcard can encode"))
     }
 
     /// Stores what was carried. If it does not parse, [`note_loss`] reports the changes as unknown.
     pub(crate) fn store(txn: &mut Txn, carried: &[u8]) -> Result<(), TxnError> {
-        let parsed = serde_json::from_slice::<(bool, Vec<RestoreDifference>)>(carried);
-        let (Ok((is_all, differences)), Some(loss)) = (parsed, txn.history_loss()) else {
+        let (Ok((carried, unknown_after_ms)), Some(loss)) = (
+            postcard::from_bytes::<(FollowUps, Option<u64>)>(carried),
+            txn.history_loss(),
+        ) else {
             return Ok(());
         };
         let mut list = FollowUps::load(txn)?;
-        if list.extend(&differences) && is_all && txn.was_restored_since(loss.at_ms) {
-            list.losses.insert(loss.at_ms, None);
+        let is_all = carried
+            .parsed()
+            .is_some_and(|differences| list.extend(&differences));
+        list.losses.extend(carried.losses);
+        if is_all && txn.was_restored_since(loss.at_ms) {
+            list.losses.insert(loss.at_ms, unknown_after_ms);
         }
         txn.store(&name(), &list)
     }
@@ -112,10 +155,6 @@ fn is_repairing(txn: &mut Txn) -> Result<bool, TxnError> {
 fn read(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let list = FollowUps::load(ctx.txn)?;
-    let differences = list
-        .differences
-        .iter()
-        .map(|text| serde_json::from_str(text).ok());
     Ok(Reply::json(json!(RecoveryStatus {
         repairing: is_repairing(ctx.txn)?,
         lost_after: list
@@ -124,9 +163,7 @@ fn read(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
             .flatten()
             .map(|at_ms| rfc3339(ctx.txn.date(*at_ms)))
             .collect(),
-        differences: differences
-            .collect::<Option<_>>()
-            .ok_or(TxnError::Corrupt("follow-up"))?,
+        differences: list.parsed().ok_or(TxnError::Corrupt("follow-up"))?,
         paused_mounts: mount_copies::paused(ctx.txn)?,
         deleted_mount_retention: mount_retention::seconds(ctx.txn)?,
     })))

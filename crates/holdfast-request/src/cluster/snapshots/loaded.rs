@@ -54,7 +54,7 @@ impl Loaded {
 
 impl Snapshots {
     /// Receives and checks the snapshot in the request's body.
-    pub(super) async fn receive_open(
+    pub(crate) async fn receive_open(
         &self,
         barrier: &Barrier,
         client: &Client,
@@ -250,7 +250,7 @@ fn refuse(text: &str) -> Refusal {
     Refusal::Invalid(format!("parameter {PARAMETER}: {text}"))
 }
 
-pub(super) fn not_opened(why: OpenError) -> Refusal {
+pub(crate) fn not_opened(why: OpenError) -> Refusal {
     match why {
         OpenError::Begin(why) => Refusal::Unavailable(why.to_string()),
         OpenError::Txn(why) => why.into(),

@@ -20,9 +20,7 @@ use bytes::Bytes;
 use files::FileError;
 use futures::FutureExt as _;
 use futures::future::pending;
-use holdfast_barrier::snapshot::{
-    Keep, OpenSnapshot, RestoreError, Restorer, Snapshot, SnapshotWriter,
-};
+use holdfast_barrier::snapshot::{Keep, RestoreError, Restorer, Snapshot, SnapshotWriter};
 use holdfast_barrier::{Barrier, BeginError, CommitError};
 use holdfast_contract::{Client, Refusal, Reply, Upload};
 use holdfast_types::rfc3339;
@@ -140,8 +138,9 @@ impl Snapshots {
         // The old state becomes a snapshot too. It may be damaged, which must not prevent its replacement.
         let swept = match restorer {
             Restorer::Operator { .. } => {
-                carry_comparison(base, &file).await;
-                revived::delete_all(base).await
+                let swept = revived::delete_all(base).await;
+                Box::pin(follow_ups::CarriedComparison::prepare(base, &file)).await;
+                swept
             }
             Restorer::Anyone => Ok(()),
         };
@@ -220,21 +219,6 @@ impl Snapshots {
         let name = format!(".upload-{}", hex::encode(random));
         Ok(self.directory()?.join(name))
     }
-}
-
-/// Leaves what the restore changes for `operator check`. A state that cannot be compared must still be replaceable.
-async fn carry_comparison(base: &Base, file: &File) {
-    let copy = file.try_clone();
-    let compared = async {
-        let opened = blocking(|| Ok(OpenSnapshot::new(copy?)?)).await?;
-        preview::compare(base, &opened.map_err(not_received)?).await
-    };
-    let preview = compared
-        .await
-        .inspect_err(|error| tracing::warn!(%error, "cannot compare the snapshot with the state"));
-    base.barrier
-        .memory::<follow_ups::CarriedComparison>()
-        .set(&preview.unwrap_or_default());
 }
 
 /// What a restore has paused, with the command and the path that resume it. The node is sealed, so it cannot tell which
@@ -318,7 +302,7 @@ fn not_received(why: FileError) -> Refusal {
     }
 }
 
-async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Refusal> {
     let done = tokio::task::spawn_blocking(work).await;

@@ -1,9 +1,8 @@
-//! Says what is in a snapshot, and what restoring it would change in the live state.
+//! Says what restoring a snapshot would change in the live state.
 
 use super::loaded::not_opened;
 use super::{READ_TIME, Snapshots, blocking};
 use crate::base::{Base, mount_retention};
-use holdfast_access::policies;
 use holdfast_barrier::snapshot::{OpenSnapshot, RecordDifference};
 use holdfast_barrier::{Freshness, Name, Txn};
 use holdfast_contract::{
@@ -12,7 +11,7 @@ use holdfast_contract::{
 use holdfast_types::Class;
 use holdfast_wire::undo::RestoreEffect::{self, Discarded, Reverted, Revived};
 use holdfast_wire::undo::{RecordTopic, RestoreDifference, RestorePreview};
-use serde_json::{Value as Json, json};
+use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of records that the preview of a restore compares. With more, it is marked as incomplete.
@@ -23,27 +22,6 @@ const LISTED_MAX: usize = 2_000;
 const NAMES_MAX: usize = 20;
 
 impl Snapshots {
-    /// Lists the namespaces, mounts and policies of the snapshot in the request's body.
-    pub(crate) async fn list_contents(
-        &self,
-        base: &Base,
-        client: &Client,
-    ) -> Result<Reply, Refusal> {
-        let file = self.receive_open(&base.barrier, client).await?;
-        let mut saved = base.barrier.begin_in_whole(&file).map_err(not_opened)?;
-        blocking(move || {
-            let mut all = namespaces::with_root(&mut saved)?;
-            all.sort_by(|a, b| a.path.cmp(&b.path));
-            let shown = all.iter().map(|namespace| {
-                Txn::unverified(&mut saved, |txn| contents(&file, txn, namespace))
-            });
-            Ok(Reply::json(
-                json!({ "namespaces": shown.collect::<Result<Vec<_>, _>>()? }),
-            ))
-        })
-        .await?
-    }
-
     /// Compares the snapshot in the request's body with the live state.
     pub(crate) async fn preview_restore(
         &self,
@@ -59,22 +37,6 @@ impl Snapshots {
         preview.differences.sort_by_key(|one| one.topic);
         Ok(Reply::json(json!(preview)))
     }
-}
-
-fn contents(file: &OpenSnapshot, txn: &mut Txn, namespace: &Namespace) -> Result<Json, Refusal> {
-    let mut shown = BTreeMap::new();
-    for mount in mounts::committed(txn, namespace.id)?
-        .iter()
-        .filter(|mount| !mount.is_builtin())
-    {
-        let records = file.count_below(txn, &mounts::prefix(namespace.id, mount.id))?;
-        shown.insert(mount.path.clone(), json!({ "path": mount.path, "type": mount.kind, "version": mount.version, "description": mount.description, "records": records }));
-    }
-    let mut policies = policies::list(txn, namespace.id)?;
-    policies.retain(|name| name != "root");
-    Ok(
-        json!({ "path": namespace.path, "mounts": Vec::from_iter(shown.into_values()), "policies": policies }),
-    )
 }
 
 /// See [`holdfast_contract::Kind::limited_roles`].
@@ -166,6 +128,7 @@ impl Differences {
                 RecordTopic::Leases
                 | RecordTopic::Credentials
                 | RecordTopic::Secrets
+                | RecordTopic::Mfa
                 | RecordTopic::Settings => None,
                 RecordTopic::Revocations => segments.last().cloned(),
                 RecordTopic::KeyVersions => Some(segments.join(" v")),
@@ -288,7 +251,32 @@ impl StateComparison {
                 )?;
             }
         }
+        self.deleted_mounts(namespace)
+    }
+
+    /// Those that the live state retains, unless they are enabled in the snapshot.
+    fn deleted_mounts(&mut self, namespace: &Namespace) -> Result<(), Refusal> {
+        if !self.live.has_namespace(namespace.id)? {
+            return Ok(());
+        }
+        for mount in mounts::removed(&mut self.live, namespace.id)? {
+            let then = Txn::unverified(&mut self.saved, |txn| {
+                match txn.has_namespace(namespace.id)? {
+                    true => mounts::by_id(txn, namespace.id, mount.id),
+                    false => Ok(None),
+                }
+            })?;
+            if self.is_retained(namespace, &mount)? && !matches!(then, Some((_, false))) {
+                self.mount(namespace, &mount, then.is_none().then_some(Discarded))?;
+            }
+        }
         Ok(())
+    }
+
+    fn is_retained(&mut self, namespace: &Namespace, mount: &MountEntry) -> Result<bool, Refusal> {
+        let name = mount_retention::retained(namespace.id).with(mount.id.to_string());
+        Ok(namespaces::by_id(&mut self.live, namespace.id)?.is_some()
+            && self.live.peek(&name)?.is_some())
     }
 
     fn mount(
@@ -297,7 +285,10 @@ impl StateComparison {
         mount: &MountEntry,
         effect: Option<RestoreEffect>,
     ) -> Result<(), Refusal> {
-        let path = format!("{}{}", namespace.path, mount.path);
+        let mut path = format!("{}{}", namespace.path, mount.path);
+        if effect == Some(Discarded) && mount.original.is_some() {
+            path.push_str(" (a restored copy; its original may have these too)");
+        }
         let topics = mount.kind(&self.kinds).map_or(&[][..], |kind| kind.topics);
         let mut has_older_records = false;
         self.live.compare_with(
@@ -334,18 +325,17 @@ impl StateComparison {
         )?;
         if let Some(effect) = effect {
             self.found.add(
-                RecordTopic::Mounts,
+                if mount.is_auth() {
+                    RecordTopic::AuthMethods
+                } else {
+                    RecordTopic::Mounts
+                },
                 effect,
                 &namespace.path,
                 std::slice::from_ref(&mount.path),
             );
         }
-        let is_retained = effect == Some(Revived)
-            && namespaces::by_id(&mut self.live, namespace.id)?.is_some()
-            && self
-                .live
-                .peek(&mount_retention::retained(namespace.id).with(mount.id.to_string()))?
-                .is_some();
+        let is_retained = effect == Some(Revived) && self.is_retained(namespace, mount)?;
         if is_retained {
             self.found.partial.insert(format!("deleted mount {path}"));
         }

@@ -2,6 +2,7 @@
 //!
 //! These routes disclose a snapshot's contents, so they are not below `sys/storage/raft/snapshot*`, which backup jobs have.
 
+pub(crate) mod contents;
 mod mount;
 mod policy;
 mod resume;
@@ -9,7 +10,9 @@ mod resume;
 use crate::cluster::snapshots::loaded::{RESTORE_MOUNT, RESTORE_POLICY};
 use holdfast_barrier::Txn;
 use holdfast_contract::fields::{flag, text};
-use holdfast_contract::{Call, Field, Guard, Namespace, Refusal, Route, SysMethod, namespaces};
+use holdfast_contract::{
+    Call, Field, Guard, Namespace, Refusal, Route, SysContext, SysMethod, namespaces,
+};
 use std::sync::Arc;
 
 const SNAPSHOT: Field = text(
@@ -24,7 +27,7 @@ pub(crate) static ROUTES: &[Route] = &[
         RESTORE_MOUNT,
         "Copies a secrets engine from a loaded snapshot to a new, paused mount. Repeat the request with the `id` of the first response until it is `complete`. Only then is the mount visible.",
         &[
-            text("mount", "Path of the mount in the snapshot, with its namespace.").required(),
+            text("mount", "Path of the mount in the snapshot, with its namespace. For one that was deleted but retained, its ID can replace its path.").required(),
             text("to", "Path of the new mount, with its namespace. By default the same."),
             text("id", "ID of the copy to continue."),
             DRY_RUN,
@@ -87,10 +90,7 @@ fn split_target<'p>(
             then.path
         )));
     }
-    namespaces::check_lock(live, &now).map_err(|why| match why {
-        Refusal::Unavailable(text) => Refusal::Invalid(text),
-        other => other,
-    })?;
+    check_unlocked(live, &now)?;
     Ok((now, rest))
 }
 
@@ -99,4 +99,28 @@ fn missing(field: &str) -> Refusal {
         field,
         "is not in the snapshot; `holdfast operator snapshot inspect FILE --contents` lists what is",
     )
+}
+
+/// Clients would repeat a request that gets 503.
+fn check_unlocked(txn: &mut Txn, namespace: &Namespace) -> Result<(), Refusal> {
+    if namespaces::is_locked(txn, namespace)? {
+        return Err(Refusal::Invalid(format!(
+            "the namespace {} is locked; unlock it first",
+            namespace.path
+        )));
+    }
+    Ok(())
+}
+
+fn check_denial(ctx: &SysContext<'_>, namespace: &Namespace, path: &str) -> Result<(), Refusal> {
+    if (ctx.denies)(&format!(
+        "{}sys/mounts/{}",
+        namespace.path,
+        path.trim_end_matches('/')
+    )) {
+        return Err(Refusal::DeniedWith(
+            "a policy denies this path of sys/mounts",
+        ));
+    }
+    Ok(())
 }

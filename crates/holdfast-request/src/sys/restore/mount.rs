@@ -3,7 +3,7 @@
 //! The copy is a retained mount until its last transaction puts it at its path. Its position is part of the state, so any
 //! request can be repeated, on any node that has loaded the same file. If none comes, the copy is purged.
 
-use super::{is_dry_run, missing, split, split_target};
+use super::{check_denial, is_dry_run, missing, split, split_target};
 use crate::background::removal;
 use crate::background::retained::{self, CopyPosition, RetainedMount};
 use crate::base::{mount_copies, outbound};
@@ -39,10 +39,18 @@ impl SavedMount {
         }
         let full = remount::path(call, "mount")?;
         let (namespace, path) = split(&mut txn, &full)?;
-        if (ctx.denies)(&format!("{}sys/mounts/{path}", namespace.path)) {
-            return Err(Refusal::Denied);
-        }
-        let entry = mounts::at(&mut txn, namespace.id, path)?.ok_or_else(|| missing("mount"))?;
+
+        let entry = match mounts::at(&mut txn, namespace.id, path)? {
+            Some(entry) => entry,
+            None => retained::deleted(&mut txn, namespace.id)?
+                .into_iter()
+                .map(|(entry, _)| entry)
+                .find(|entry| {
+                    entry.path.trim_end_matches('/') == path || entry.id.to_string() == path
+                })
+                .ok_or_else(|| missing("mount"))?,
+        };
+        check_denial(ctx, &namespace, &entry.path)?;
         if entry.is_auth() || entry.is_builtin() {
             return Err(Refusal::field(
                 "mount",
@@ -175,9 +183,7 @@ pub(super) fn step(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refus
     let is_dry_run = is_dry_run(call)?;
     let full = remount::path(call, if call.fields.has("to") { "to" } else { "mount" })?;
     let (namespace, path) = split_target(ctx.txn, &mut saved.txn, &full)?;
-    if (ctx.denies)(&format!("{}sys/mounts/{path}", namespace.path)) {
-        return Err(Refusal::Denied);
-    }
+    check_denial(ctx, &namespace, path)?;
     let mut shown = MountRestore {
         id: call
             .fields

@@ -30,7 +30,11 @@ pub(super) fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refus
         if call.fields.has("to") {
             let to = remount::path(call, "to")?;
             let (namespace, name) = split_target(ctx.txn, &mut saved, &to)?;
-            path = format!("{}sys/policies/acl/{}", namespace.path, parse("to", name)?);
+            let name = parse("to", name)?;
+            if name.is_root() || name.is_internal() {
+                return Err(Refusal::field("to", "is a policy that cannot be changed"));
+            }
+            path = format!("{}sys/policies/acl/{name}", namespace.path);
         } else {
             split_target(ctx.txn, &mut saved, &namespace.path)?;
         }

@@ -68,6 +68,17 @@ async fn each_of_several_mounts_of_one_path_can_return() {
 async fn data_is_erased_by_time_purge_and_namespace_deletion() {
     let cluster = TestCluster::open().await;
     cluster.set_time_ms(MINUTE_MS).await;
+    for time in ["500ms", "366d"] {
+        expect_text(
+            cluster
+                .write(
+                    "sys/cluster/settings",
+                    json!({ "deleted_mount_retention": time }),
+                )
+                .await,
+            "whole seconds",
+        );
+    }
     cluster
         .post(
             "sys/cluster/settings",
@@ -232,6 +243,7 @@ async fn auth_method_returns_with_aliases_and_quotas_but_without_tokens() {
     };
     assert_eq!(is_visible().await, [true; 5]);
     disable(&cluster, "t/sys/auth/a").await;
+    login("b").await.unwrap();
     assert_eq!(is_visible().await, [false; 5]);
     cluster
         .post("t/sys/deleted-auth/a", json!({ "to": "c" }))

@@ -226,3 +226,37 @@ async fn only_one_of_an_original_and_its_copy_runs() {
         json!(["db/"])
     );
 }
+
+#[tokio::test]
+async fn mount_that_the_snapshot_only_retains_is_restored_without_later_keys() {
+    let cluster = TestCluster::open().await;
+    cluster
+        .post("sys/mounts/a", json!({ "type": "transit" }))
+        .await;
+    cluster.post("a/keys/k", json!({})).await;
+    let id = cluster.data("sys/mounts/a").await["uuid"].clone();
+    expect_ok(cluster.delete("sys/mounts/a").await);
+    let saved = Saved::of(&cluster).await;
+    cluster.post("sys/deleted-mounts/a", json!({})).await;
+    cluster.post("a/keys/k/rotate", json!({})).await;
+    for (mount, to) in [(json!("a"), "b"), (id, "c")] {
+        restore_mount(&cluster, &saved, json!({ "mount": mount, "to": to }))
+            .await
+            .unwrap();
+        let plan = cluster
+            .post(RESUME, json!({ "mount": to, "dry_run": true }))
+            .await
+            .data
+            .unwrap();
+        assert_eq!(plan["lost_keys"], json!(["k v2"]));
+    }
+    let token = cluster
+        .token_with(r#"path "*" { policy = "sudo" } path "sys/mounts/b" { policy = "deny" }"#)
+        .await;
+    expect_denied(
+        cluster
+            .node
+            .write(&token, RESUME, json!({ "mount": "b", "force": true }))
+            .await,
+    );
+}

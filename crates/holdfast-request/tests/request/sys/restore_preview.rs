@@ -3,7 +3,7 @@
 use crate::features::leases::{MINUTE_MS, accounts, cluster_with_accounts};
 use crate::fixture::{TestCluster, expect_ok};
 use crate::sys::snapshots::{Saved, send};
-use holdfast_wire::undo::{RecoveryStatus, RestorePreview};
+use holdfast_wire::undo::{RecoveryStatus, RestoreDifference, RestorePreview};
 use serde_json::{from_value, json};
 
 async fn preview(cluster: &TestCluster, saved: &Saved) -> RestorePreview {
@@ -68,12 +68,61 @@ async fn differences_are_named_before_and_after_a_restore() {
     saved.node.0.restore_members("").await.unwrap();
     assert!(status().await.lost_after.is_empty());
     assert_eq!(status().await.differences, before.differences[..4]);
-    expect_ok(saved.node.delete(&token, "sys/restore/status").await);
-    assert_eq!(status().await.differences, []);
+    second_restore_keeps_the_list(
+        TestCluster {
+            root: token,
+            ..cluster
+        },
+        &saved,
+        &before.differences[..4],
+    )
+    .await;
+}
+
+async fn second_restore_keeps_the_list(
+    cluster: TestCluster,
+    saved: &Saved,
+    first: &[RestoreDifference],
+) {
+    let (node, token) = (&saved.node, &saved.restore(&cluster).await);
+    cluster.replica.set_time_ms(20 * MINUTE_MS);
+    node.0.restore_members("").await.unwrap();
+    node.0.run_jobs_after_restore().await.unwrap();
+    assert_eq!(
+        node.data(token, "sys/restore/status").await["differences"],
+        json!(first)
+    );
+    expect_ok(node.delete(token, "sys/restore/status").await);
+    assert_eq!(
+        node.data(token, "sys/restore/status").await["differences"],
+        json!([])
+    );
+}
+
+#[tokio::test]
+async fn return_of_a_disabled_auth_method_needs_attention() {
+    let cluster = TestCluster::open().await;
+    let saved = Saved::of(&cluster).await;
+    expect_ok(cluster.delete("sys/auth/userpass").await);
+    let preview = preview(&cluster, &saved).await;
+    assert!(matches!(&preview.differences[..], [one] if one.follow_up().is_some()));
+    assert_eq!(preview.partial, ["deleted mount auth/userpass/"]);
+    cluster.mount("late", "1").await;
+    expect_ok(cluster.delete("sys/mounts/late").await);
+    assert_eq!(
+        self::preview(&cluster, &saved).await.differences[1].names,
+        ["late/"]
+    );
 }
 
 #[tokio::test]
 async fn restored_tokens_count_nowhere_and_leave_their_accounts() {
+    for disables in [false, true] {
+        Box::pin(accounts_end_as_before(disables)).await;
+    }
+}
+
+async fn cluster_with_one_login() -> TestCluster {
     let cluster = cluster_with_accounts("swept").await;
     cluster
         .post("sys/auth/a", json!({ "type": "approle" }))
@@ -88,6 +137,12 @@ async fn restored_tokens_count_nowhere_and_leave_their_accounts() {
         .policy(&cluster.node, "all", r#"path "*" { policy = "write" }"#)
         .await;
     cluster.post("auth/a/role/app", json!({ "role_id": "app", "token_policies": "all", "secret_id_num_uses": 9, "token_ttl": "30m" })).await;
+    cluster
+}
+
+/// They end when the token would have expired, or with its auth method.
+async fn accounts_end_as_before(disables: bool) {
+    let cluster = cluster_with_one_login().await;
     let secret = cluster
         .post("auth/a/role/app/secret-id", json!({}))
         .await
@@ -100,7 +155,7 @@ async fn restored_tokens_count_nowhere_and_leave_their_accounts() {
         .post(
             &login.client_token,
             "auth/token/create",
-            json!({ "ttl": "30m" }),
+            json!({ "ttl": "9h" }),
         )
         .await
         .auth
@@ -140,7 +195,11 @@ async fn restored_tokens_count_nowhere_and_leave_their_accounts() {
         node.data(token, "sys/restore/status").await["differences"][0]["names"],
         json!(["app"])
     );
-    cluster.replica.set_time_ms(32 * MINUTE_MS);
+    if disables {
+        expect_ok(node.delete(token, "sys/auth/a").await);
+    } else {
+        cluster.replica.set_time_ms(32 * MINUTE_MS);
+    }
     node.post(token, "kv/clock", json!({ "a": 1 })).await;
     while node.0.leader_round().await.unwrap() {}
     assert_eq!(accounts("swept"), 0);

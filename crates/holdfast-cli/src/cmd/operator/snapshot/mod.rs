@@ -98,13 +98,16 @@ impl Inspect {
                 add("namespace", "", String::new());
             }
             for mount in elements(&namespace["mounts"]) {
+                let deleted = (mount["deleted"] == true)
+                    .then(|| format!(", deleted, ID {}", plain_text(&mount["id"])));
                 add(
                     "mount",
                     &plain_text(&mount["path"]),
                     format!(
-                        "{}, {} records",
+                        "{}, {} records{}",
                         plain_text(&mount["type"]),
-                        mount["records"]
+                        mount["records"],
+                        deleted.unwrap_or_default()
                     ),
                 );
             }

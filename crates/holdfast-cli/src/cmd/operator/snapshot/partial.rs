@@ -65,11 +65,17 @@ impl<'a> PartialRestore<'a> {
         if self.dry_run {
             return out.line(&format!("Would restore {what}\nNothing was changed."));
         }
+        let namespace = self.session.full_path("");
+        let flag = if namespace.is_empty() {
+            String::new()
+        } else {
+            format!(" --namespace {namespace}")
+        };
         let relative = path
-            .strip_prefix(&self.session.full_path(""))
+            .strip_prefix(&namespace)
             .unwrap_or(&path)
             .trim_end_matches('/');
-        out.line(&format!("Restored {what}\nIt has no leases, quotas or sync associations, and is paused: it runs no job, changes no external system, accepts no one-time code and signs no certificate. KV and transit serve at once.\nTo resume it: holdfast operator resume --mount {relative}"))
+        out.line(&format!("Restored {what}\nIt has no leases, quotas or sync associations, and is paused: it runs no job, changes no external system, accepts no one-time code and signs no certificate. KV and transit serve requests all the same.\nTo resume it: holdfast operator resume --mount {relative}{flag}"))
     }
 
     async fn copy(&self, mount: &str, snapshot: &mut String) -> Result<MountRestore, Failure> {
