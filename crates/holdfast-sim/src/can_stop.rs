@@ -2,7 +2,7 @@
 //! random, the most nodes that the model calls safe are killed, and writes must go on.
 
 use crate::cluster::Cluster;
-use holdfast_readiness::health::{ClusterHealth, SILENT_MS};
+use holdfast_readiness::health::{ClusterHealth, SILENT_MS, answers};
 use holdfast_wire::{HaMember, HaStatus};
 use holdfast_workload::{Exchange, Nodes as _, Request, Rng, Verb};
 use serde_json::json;
@@ -43,9 +43,27 @@ async fn writes(cluster: &Cluster) -> bool {
     false
 }
 
+/// A member that hears a retired node which the answering node does not hear.
+///
+/// A node with a wiped disk refuses members that it has never known. They cannot tell that it is quarantined, and must
+/// assume that it could lead.
+fn better_informed(members: &[HaMember], active: &[u64]) -> Option<u64> {
+    let unheard = |id: &u64| {
+        !active.contains(id)
+            && members
+                .iter()
+                .any(|one| one.node_id == *id && !answers(one))
+    };
+    let hears_more = |one: &&HaMember| {
+        let mut contacts = one.view.iter().flat_map(|view| &view.peer_contact_ms);
+        active.contains(&one.node_id) && contacts.any(|(id, ms)| *ms < SILENT_MS && unheard(id))
+    };
+    members.iter().find(hears_more).map(|one| one.node_id)
+}
+
 async fn check_healthy(cluster: &Cluster, rng: &Rng) -> Result<(), String> {
     let (active, deadline) = (cluster.active_nodes(), Instant::now() + SETTLE_TIME);
-    let node = rng.pick(&active).ok_or("no node runs")?;
+    let mut node = rng.pick(&active).ok_or("no node runs")?;
     loop {
         let members = members(cluster, node).await.unwrap_or_default();
         let voters = || members.iter().filter(|one| one.voter);
@@ -64,6 +82,7 @@ async fn check_healthy(cluster: &Cluster, rng: &Rng) -> Result<(), String> {
                 "node {node} of a healthy cluster has tolerance {tolerance}: {members:?}"
             ));
         }
+        node = better_informed(&members, &active).unwrap_or(node);
         sleep(PAUSE).await;
     }
 }
