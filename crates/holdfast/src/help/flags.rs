@@ -73,7 +73,9 @@ fn no_flag_cancels_the_requirement_of_another() {
                         .iter()
                         .filter(|one| rest.iter().any(|shown| shown != need && is(shown, one))),
                 );
-                if !is(need, other)
+                // A required group is shown as `<--a <a>|--b <b>>`.
+                let mut choices = need.trim_start_matches('<').split('|');
+                if !choices.any(|choice| is(choice, other))
                     && missing(command, &line).is_some_and(|all| !all.contains(need))
                 {
                     dropped.push(format!("{path} {flag} {other}"));
