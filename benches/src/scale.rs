@@ -41,22 +41,19 @@ pub(crate) struct WithSecrets {
     pub(crate) restore_peak_mib: f64,
 }
 
-/// Measures a cluster with small secrets. Its third node starts when they are there.
+/// Measures a cluster with small KV version 2 secrets. Its third node is stopped while they are written.
 pub(crate) async fn measure(count: u64) -> anyhow::Result<WithSecrets> {
-    let mut cluster = Cluster::configured(3);
-    cluster.node(1).start();
-    cluster.start(2).await;
-    cluster.initialize(3, 2).await;
-    cluster.unseal(1).await;
+    let mut cluster = Cluster::ready(3).await;
     let root = cluster.root(1);
-    post(&root, "sys/mounts/secret", json!({ "type": "kv" })).await?;
+    post(&root, "sys/mounts/large", json!({ "type": "kv-v2" })).await?;
+    cluster.node(3).stop();
     let mut figures = WithSecrets {
         secrets: count,
         ..WithSecrets::default()
     };
     let (_, took) = timed(send_all(&cluster, FILL_CLIENTS, 0..count, |n| {
-        let path = format!("secret/app{}/{}", n / 1000, n % 1000);
-        (path, json!({ "v": "a small secret" }))
+        let path = format!("large/data/app{}/{}", n / 1000, n % 1000);
+        (path, json!({ "data": { "v": "a small secret" } }))
     }))
     .await?;
     #[expect(clippy::cast_precision_loss, reason = "counts far below 2^52")]
@@ -107,8 +104,7 @@ async fn measure_snapshots(
     progress("snapshot saved");
     figures.preview_s = snapshot(&cluster, &["restore", "--dry-run"], &file).await?;
     post(&root, "sys/mounts/empty", json!({ "type": "kv" })).await?;
-    figures.undelete_ratio =
-        undelete_s(&root, "secret").await? / undelete_s(&root, "empty").await?;
+    figures.undelete_ratio = undelete_s(&root, "large").await? / undelete_s(&root, "empty").await?;
     forget_peaks(&cluster)?;
     figures.restore_s = snapshot(&cluster, &["restore", "--yes"], &file).await?;
     figures.restore_peak_mib = peak_mib(&cluster)?;
@@ -123,7 +119,7 @@ async fn measure_snapshots(
     forget_peaks(&cluster)?;
     figures.mount_s = snapshot(
         &cluster,
-        &["restore", "--mount=secret", "--to=copy", "--yes"],
+        &["restore", "--mount=large", "--to=copy", "--yes"],
         &file,
     )
     .await?;
