@@ -51,8 +51,7 @@ async fn prepare_for_production(cluster: &mut Cluster) {
 
 async fn documented_policy_is_necessary(cluster: &Cluster) {
     let policy = documented_policy();
-    let rules =
-        "voters,jobs,leases,game days,leases,root tokens,audit,automatic seals,key holders,backups";
+    let rules = "voters,jobs,leases,game days,leases,recovery,root tokens,audit,automatic seals,key holders,backups";
     assert_eq!(policy.lines().count(), rules.split(',').count());
     for (line, rule) in policy.lines().zip(rules.split(',')) {
         let (code, report) = check(
@@ -63,7 +62,7 @@ async fn documented_policy_is_necessary(cluster: &Cluster) {
         assert!(has(&report, "not_checked", rule, path), "{line}: {report}");
         assert_eq!(
             code == 0,
-            ["game days", "key holders"].contains(&rule),
+            ["game days", "key holders", "recovery"].contains(&rule),
             "{line}"
         );
     }
