@@ -348,3 +348,53 @@ async fn restore_of_a_mount_survives_the_loss_of_its_node_and_leader() {
         );
     }
 }
+
+#[tokio::test]
+async fn one_of_many_undeletes_and_purges_wins_after_a_seal() {
+    let cluster = Cluster::ready(3).await;
+    let root = cluster.root(1);
+    for mount in 0..8 {
+        post(
+            &root,
+            &format!("sys/mounts/m{mount}"),
+            json!({ "type": "kv" }),
+        )
+        .await;
+        post(&root, &format!("m{mount}/a"), json!({ "v": mount })).await;
+        root.delete(&format!("sys/mounts/m{mount}"))
+            .await
+            .expect(204);
+    }
+    post(&root, "sys/seal", json!({})).await;
+    cluster.wait_for_sealed_nodes(&[1, 2, 3]).await;
+    for id in 1..=3 {
+        cluster.unseal(id).await;
+    }
+    for mount in 0..8 {
+        let route = &format!("sys/deleted-mounts/m{mount}");
+        let purges = |client: usize| mount > 0 && (mount + client).is_multiple_of(2);
+        let answers = futures::future::join_all((0..32).map(async |client| {
+            let http = cluster.root(client % 3 + 1);
+            match purges(client) {
+                true => http.delete(route).await,
+                false => {
+                    http.post(route, json!({ "to": format!("m{mount}-{client}") }))
+                        .await
+                }
+            }
+        }))
+        .await;
+        assert_eq!(
+            answers.iter().filter(|one| one.status.is_success()).count(),
+            1
+        );
+        for (client, answer) in answers.iter().enumerate() {
+            let read = root.get(&format!("m{mount}-{client}/a")).await;
+            if answer.status.is_success() && !purges(client) {
+                assert_eq!(read.body["data"]["v"], mount);
+            } else {
+                read.expect(404);
+            }
+        }
+    }
+}
