@@ -47,7 +47,7 @@ pub enum OpenError {
          restore it into a new cluster to read it"
     )]
     Keys,
-    /// Each record is authenticated by itself, but only the tag shows that none was removed or replaced by an older one.
+    /// AEAD authenticates single records. Only the snapshot's tag detects the removal or rollback of one.
     #[error(
         "the snapshot was changed after it was saved, or a sealed node wrote it; use another one"
     )]
