@@ -146,6 +146,7 @@ impl Replica for Consensus {
             return Ok(Some(AppliedLog {
                 transactions: Vec::new(),
                 upto: after,
+                time_ms: 0,
             }));
         }
         let stored = self.inner.log.read(after + 1, applied + 1, bytes)?;
@@ -156,9 +157,13 @@ impl Replica for Consensus {
         let mut part = AppliedLog {
             transactions: Vec::new(),
             upto: after,
+            time_ms: 0,
         };
         for (index, entry) in stored {
             let entry = read_entry(entry).map_err(|why| StorageFault(why.to_string()))?;
+            if let EntryPayload::Command(command) = &entry.payload {
+                part.time_ms = part.time_ms.max(command.proposed_at_ms());
+            }
             if let EntryPayload::Command(Command::Transaction(transaction)) = entry.payload {
                 part.transactions.push((index, transaction));
             }

@@ -33,7 +33,7 @@ pub use calendar::{Calendar, TimeJump};
 pub use command::{
     ANY_INDEX, Command, Delete, Found, Key, Malformed, Outcome, Put, Transaction, Write,
 };
-pub use dedupe::{OutcomeIndex, outcome_of};
+pub use dedupe::{AppliedIndexes, OutcomeIndex, outcome_of};
 pub use digest::{Digest, recompute};
 pub use disk::{DiskRoom, DiskSpace, VoterDisk, full_disks};
 pub use disk_times::{DiskTimes, SyncTimes};

@@ -324,6 +324,8 @@ pub struct AppliedLog {
     pub transactions: Vec<(u64, Transaction)>,
     /// Index of its last entry.
     pub upto: u64,
+    /// The latest timestamp of its entries; 0 if they have none.
+    pub time_ms: u64,
 }
 
 /// Answers messages that other members send with [`Replica::ask_peer`].

@@ -61,6 +61,8 @@ pub enum SystemKey {
     Promise,
     /// See [`crate::Calendar`].
     Calendar,
+    /// The MACs of an archive that was restored without its keys, which each unseal checks.
+    Unverified,
 }
 
 impl SystemKey {
@@ -79,6 +81,7 @@ impl SystemKey {
             Self::Instance => key.extend_from_slice(b"instance"),
             Self::Promise => key.extend_from_slice(b"promise"),
             Self::Calendar => key.extend_from_slice(b"calendar"),
+            Self::Unverified => key.extend_from_slice(b"unverified"),
             Self::Restore => key.extend_from_slice(b"restore"),
             Self::Restored => key.extend_from_slice(b"restored"),
             Self::NextRootKeys => key.extend_from_slice(b"next-root-keys"),
@@ -98,7 +101,8 @@ impl SystemKey {
     }
 
     /// Whether this is its stored key. Allocates nothing for the key of a record.
-    pub(crate) fn is(self, key: &[u8]) -> bool {
+    #[must_use]
+    pub fn is(self, key: &[u8]) -> bool {
         key.first() == Some(&(Space::System as u8)) && key == self.to_bytes()
     }
 

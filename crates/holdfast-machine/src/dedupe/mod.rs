@@ -110,3 +110,42 @@ pub fn outcome_of(view: &dyn View, txn_id: TxnId) -> Result<Option<(u64, Outcome
     };
     Ok(found?.map(|found| (found.index, found.outcome)))
 }
+
+/// Tells which log entries took effect. For consecutive entries, it reads each row of the ring once.
+pub struct AppliedIndexes<'a> {
+    view: &'a dyn View,
+    row: Vec<Remembered>,
+}
+
+impl<'a> AppliedIndexes<'a> {
+    #[must_use]
+    pub fn new(view: &'a dyn View) -> Self {
+        Self {
+            view,
+            row: Vec::new(),
+        }
+    }
+
+    /// Whether the transaction in the entry at `index` was applied there. `None` if that is not remembered.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn took_effect(&mut self, id: TxnId, index: u64) -> Result<Option<bool>, StorageFault> {
+        let find = |row: &[Remembered]| {
+            row.iter()
+                .find(|found| found.id == id)
+                .map(|found| (found.index, found.outcome.clone()))
+        };
+        let mut found = find(&self.row);
+        if found.is_none() {
+            found = outcome_of(self.view, id)?;
+            if let Some(ring) = self.view.outcomes() {
+                self.row = ring.row_of(|key| self.view.get(key), id)?;
+            }
+        }
+        // An outcome from a later entry is that of a repetition, after the first one was forgotten.
+        Ok(found
+            .filter(|(at, _)| *at <= index)
+            .map(|(_, outcome)| outcome == Outcome::Applied { index }))
+    }
+}

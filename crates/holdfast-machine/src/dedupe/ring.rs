@@ -67,11 +67,20 @@ impl OutcomeIndex {
         get: impl Fn(&[u8]) -> Result<Option<Row>, StorageFault>,
         id: TxnId,
     ) -> Result<Option<Remembered>, StorageFault> {
-        let Some(slot) = self.0.read().get(&id).copied() else {
-            return Ok(None);
-        };
-        let row = decode(get(&key_of(slot))?)?;
-        Ok(row.into_iter().find(|found| found.id == id))
+        Ok(self
+            .row_of(get, id)?
+            .into_iter()
+            .find(|found| found.id == id))
+    }
+
+    /// The outcomes in the row that has this one; none if it is forgotten.
+    pub(super) fn row_of(
+        &self,
+        get: impl Fn(&[u8]) -> Result<Option<Row>, StorageFault>,
+        id: TxnId,
+    ) -> Result<Vec<Remembered>, StorageFault> {
+        let slot = self.0.read().get(&id).copied();
+        slot.map_or(Ok(Vec::new()), |slot| decode(get(&key_of(slot))?))
     }
 
     /// Appends the outcome of the transaction with this number. The first one of a row evicts all that the row had.

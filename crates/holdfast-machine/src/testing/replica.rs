@@ -459,11 +459,13 @@ impl Replica for MemoryReplica {
 
     fn read_log(&self, after: u64, _bytes: usize) -> Result<Option<AppliedLog>, StorageFault> {
         let cluster = self.cluster();
-        let upto = self.own().applied(&cluster).position.index.max(after);
+        let position = self.own().applied(&cluster).position;
+        let upto = position.index.max(after);
         let part = after + 1..=upto;
         let transactions = cluster.log.iter().filter(|(index, _)| part.contains(index));
         Ok((after >= cluster.purged).then(|| AppliedLog {
             transactions: transactions.cloned().collect(),
+            time_ms: position.time_ms,
             upto,
         }))
     }
