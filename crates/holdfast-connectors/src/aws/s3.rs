@@ -25,7 +25,7 @@ const PART_TIME: Duration = Duration::from_secs(120);
 const ATTEMPTS: u32 = 4;
 const RETRY_WAIT: Duration = Duration::from_millis(500);
 /// Maximum number of pages of 1,000 objects per S3 listing. A longer listing fails.
-const PAGES_MAX: usize = 200;
+const PAGES_MAX: usize = 20_000;
 
 /// A bucket, or a part of it. Has no `Debug`, because it contains a secret.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -87,6 +87,13 @@ struct Call<'a> {
 }
 
 impl<'a> Call<'a> {
+    /// Buckets with Object Lock require a checksum, and this one is known to all storage with S3's interface.
+    fn with_checked_body(mut self, body: Vec<u8>) -> Self {
+        self.headers
+            .push(("content-md5", BASE64.encode(&Md5::digest(&body))));
+        Self { body, ..self }
+    }
+
     const fn new(action: &'static str, method: Method, name: &'a str) -> Self {
         Self {
             action,
@@ -119,14 +126,7 @@ impl Bucket {
     pub async fn create(&self, name: &str) -> Result<Upload<'_>, Error> {
         let mut call = Call::new("CreateMultipartUpload", Method::POST, name);
         call.query = &[("uploads", "")];
-        let encryption = [
-            ("x-amz-server-side-encryption", &self.encryption),
-            ("x-amz-server-side-encryption-aws-kms-key-id", &self.kms_key),
-        ];
-        let used = encryption.iter().filter(|(_, value)| !value.is_empty());
-        call.headers = used
-            .map(|(name, value)| (*name, (*value).clone()))
-            .collect();
+        call.headers = self.encryption_headers();
         let answer = self.call(call).await?;
         let text = String::from_utf8_lossy(&answer.body);
         let id = xml::first(&text, "UploadId");
@@ -136,6 +136,30 @@ impl Bucket {
             id: id.ok_or(Error::Unexpected("CreateMultipartUpload"))?,
             tags: Vec::new(),
         })
+    }
+
+    /// Writes a small file with one request, which is not repeated.
+    ///
+    /// # Errors
+    /// When the storage refuses.
+    pub async fn put(&self, name: &str, body: Vec<u8>) -> Result<(), Error> {
+        let mut call = Call::new("PutObject", Method::PUT, name);
+        call.headers = self.encryption_headers();
+        self.call_once(&call.with_checked_body(body))
+            .await
+            .map(drop)
+    }
+
+    fn encryption_headers(&self) -> Vec<(&'static str, String)> {
+        let mut headers = vec![
+            ("x-amz-server-side-encryption", self.encryption.clone()),
+            (
+                "x-amz-server-side-encryption-aws-kms-key-id",
+                self.kms_key.clone(),
+            ),
+        ];
+        headers.retain(|(_, value)| !value.is_empty());
+        headers
     }
 
     /// Reads a part of a file. It is empty after the end.
@@ -158,12 +182,27 @@ impl Bucket {
     /// # Errors
     /// When the storage refuses.
     pub async fn list(&self, prefix: &str) -> Result<Vec<Object>, Error> {
+        self.list_after(prefix, "", |_| true).await
+    }
+
+    /// The same for the names after this one. `goes_on` sees the files so far, and says whether the next page is needed.
+    ///
+    /// # Errors
+    /// When the storage refuses.
+    pub async fn list_after(
+        &self,
+        prefix: &str,
+        after: &str,
+        mut goes_on: impl FnMut(&[Object]) -> bool,
+    ) -> Result<Vec<Object>, Error> {
         let mut all = Vec::new();
         let mut next = String::new();
         for _ in 0..PAGES_MAX {
             let mut query = vec![("list-type", "2"), ("prefix", prefix)];
             if !next.is_empty() {
                 query.push(("continuation-token", &next));
+            } else if !after.is_empty() {
+                query.push(("start-after", after));
             }
             // The signature needs them in order.
             query.sort_unstable();
@@ -173,7 +212,7 @@ impl Bucket {
             let text = String::from_utf8_lossy(&answer.body).into_owned();
             all.extend(objects(&text).ok_or(Error::Unexpected("ListObjectsV2"))?);
             match xml::first(&text, "NextContinuationToken") {
-                Some(token) if !token.is_empty() => next = token,
+                Some(token) if !token.is_empty() && goes_on(&all) => next = token,
                 _ => {
                     all.sort_unstable_by(|one: &Object, other| one.name.cmp(&other.name));
                     return Ok(all);
@@ -181,7 +220,7 @@ impl Bucket {
             }
         }
         Err(Error::Limit(
-            "more than 200 pages of objects have this prefix; use a prefix of its own",
+            "more than 20,000 pages of objects have this prefix; use a prefix of its own",
         ))
     }
 
@@ -336,10 +375,7 @@ impl Upload<'_> {
         let mut call = Call::new("UploadPart", Method::PUT, &self.name);
         let query = [("partNumber", number.as_str()), ("uploadId", &self.id)];
         call.query = &query;
-        // Buckets with Object Lock require a checksum, and this one is known to all storage with S3's interface.
-        call.headers = vec![("content-md5", BASE64.encode(&Md5::digest(&part)))];
-        call.body = part;
-        let answer = self.bucket.call(call).await?;
+        let answer = self.bucket.call(call.with_checked_body(part)).await?;
         let tag = answer.headers.get(ETAG).and_then(|tag| tag.to_str().ok());
         let tag = tag.ok_or(Error::Unexpected("UploadPart"))?;
         self.tags.push(tag.to_owned());
