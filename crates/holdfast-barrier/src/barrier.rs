@@ -58,6 +58,8 @@ pub struct Barrier {
     /// See [`Barrier::carry`].
     pub(crate) carry: OnceLock<Carry>,
     pub(crate) tallies: Tallies,
+    /// The index of the keyring that was restored with an altered archive.
+    pub(crate) rejected_keyring: Mutex<Option<u64>>,
 }
 
 impl Barrier {
@@ -79,6 +81,7 @@ impl Barrier {
             automatic: Automatic::default(),
             carry: OnceLock::new(),
             tallies: Tallies::default(),
+            rejected_keyring: Mutex::default(),
         }
     }
 

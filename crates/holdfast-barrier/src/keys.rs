@@ -12,7 +12,7 @@ use holdfast_machine::{Key, Space};
 use holdfast_types::limits::KEY_BYTES_MAX;
 use holdfast_types::{Class, NamespaceId};
 
-const CLASS_END: usize = 1 + 16 + 2;
+pub(crate) const CLASS_END: usize = 1 + 16 + 2;
 
 /// An encrypted key, with the IV for its child segments.
 pub(crate) struct KeyPath {

@@ -43,7 +43,7 @@ pub struct Probed {
     pub result: Result<Duration, String>,
 }
 
-fn name() -> Name {
+pub(crate) fn name() -> Name {
     Name::new(NamespaceId::ROOT, Class::Config).with("probe")
 }
 

@@ -10,6 +10,7 @@ use crate::open::OpenKeys;
 use crate::peers::Change;
 use crate::seal::{NodeSeal, SealConfig, SealStatus, last_seal, seal_epoch};
 use crate::shares::{Collected, Origin, ValidShare};
+use crate::snapshot::continuous::forged_segment;
 use crate::transcript::{Participant, Used};
 use holdfast_crypto::Keyring;
 use holdfast_machine::{StorageFault, SystemKey, View};
@@ -58,6 +59,11 @@ pub enum UnsealError {
         "the shares are valid but do not decrypt the stored keys; the seal configuration is damaged"
     )]
     Damaged,
+    /// The segment with this name has a wrong MAC.
+    #[error(
+        "the restored archive was altered at or before {0}, so the cluster stays sealed; restore an earlier point or another backup through this node, which needs no token"
+    )]
+    AlteredArchive(String),
     /// The disk failed.
     #[error(transparent)]
     Storage(#[from] StorageFault),
@@ -279,11 +285,16 @@ impl Barrier {
         root_key: SecretKey,
     ) -> Result<OpenKeys, UnsealError> {
         let wrapped = view.get(&SystemKey::Keyring.to_bytes())?;
-        let wrapped = wrapped.ok_or(UnsealError::Damaged)?.value;
+        let wrapped = wrapped.ok_or(UnsealError::Damaged)?;
         let context = config.keyring_context();
-        let plain = holdfast_crypto::unwrap_bytes(&root_key, &context, &wrapped)
+        let plain = holdfast_crypto::unwrap_bytes(&root_key, &context, &wrapped.value)
             .map_err(|_| UnsealError::Damaged)?;
         let keyring = Keyring::decode(&plain).map_err(|_| UnsealError::Damaged)?;
+        if let Some(segment) = forged_segment(view, &root_key)? {
+            tracing::error!(segment, "the restored archive was altered");
+            *self.rejected_keyring.lock() = Some(wrapped.written_at);
+            return Err(UnsealError::AlteredArchive(segment));
+        }
         let (_, epoch_written_at) = seal_epoch(view)?;
         Ok(OpenKeys::new(
             config.cluster,

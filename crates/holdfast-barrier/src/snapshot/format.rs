@@ -16,6 +16,7 @@
 //! Each part with rows fits in one transaction. Clients download this in an archive: see `archive.rs`.
 
 use super::carried;
+use super::continuous::BrokenChain;
 use crate::open::OpenKeys;
 use holdfast_machine::{Calendar, FormatGate, StorageFault, VALUE_BYTES_MAX};
 use holdfast_types::limits::{KEY_BYTES_MAX, TXN_BYTES_MAX, TXN_WRITES_MAX};
@@ -83,11 +84,15 @@ impl SnapshotHeader {
     /// Twelve hexadecimal digits that identify the cluster, and differ between a cluster and its copies.
     #[must_use]
     pub fn fingerprint(&self) -> String {
-        let hash = blake3::hash(&[self.cluster.0, self.instance].concat());
-        hash.to_hex().chars().take(12).collect()
+        fingerprint(self.cluster, self.instance)
     }
 
-    pub(super) const fn layout(&self) -> u8 {
+    /// The file up to its first rows.
+    pub(super) fn file_start(&self) -> Vec<u8> {
+        [MAGIC, &[self.layout()], &part(HEADER, &self.encode())].concat()
+    }
+
+    const fn layout(&self) -> u8 {
         let states_format = FormatGate::SNAPSHOT_STATES_FORMAT.is_open_at(self.format);
         if states_format { 2 } else { 1 }
     }
@@ -121,6 +126,11 @@ impl SnapshotHeader {
     }
 }
 
+pub(super) fn fingerprint(cluster: ClusterId, instance: [u8; 16]) -> String {
+    let hash = blake3::hash(&[cluster.0, instance].concat());
+    hash.to_hex().chars().take(12).collect()
+}
+
 /// The end of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotEnd {
@@ -150,6 +160,9 @@ pub enum SnapshotError {
     /// It was changed.
     #[error("the snapshot is damaged: {0}")]
     Damaged(&'static str),
+    /// A segment of a bundle is refused.
+    #[error(transparent)]
+    Chain(#[from] Box<BrokenChain>),
 }
 
 impl From<std::io::Error> for SnapshotError {

@@ -2,6 +2,7 @@
 
 mod archive;
 mod carried;
+pub mod continuous;
 mod decrypt;
 mod format;
 mod reader;

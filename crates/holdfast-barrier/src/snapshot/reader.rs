@@ -112,6 +112,28 @@ impl<R: Read> SnapshotReader<R> {
         }
     }
 
+    /// Describes a file that was read to its end, and had these system rows.
+    pub(super) fn into_snapshot(self, keys: Vec<(Key, Row)>) -> Result<Snapshot, SnapshotError> {
+        // No other system rows are valid, and this is their order.
+        let (Some(end), Ok([(_, keyring), (_, config)])) = (self.end, <[_; 2]>::try_from(keys))
+        else {
+            return Err(SnapshotError::Damaged("it has no key ring"));
+        };
+        let seal = SealConfig::decode(&config.value).ok_or(SnapshotError::Version)?;
+        if seal.cluster != self.header.cluster {
+            return Err(SnapshotError::Damaged("the header is of another cluster"));
+        }
+        Ok(Snapshot {
+            header: self.header,
+            beginning: self.beginning,
+            end,
+            seal,
+            config: config.value,
+            keyring: keyring.value,
+            unverified: None,
+        })
+    }
+
     fn rows(&mut self, body: &[u8]) -> Result<Vec<(Key, Row)>, SnapshotError> {
         self.offset += (PART_HEAD_BYTES + body.len()) as u64;
         let rows = decode(body)?;
@@ -200,6 +222,8 @@ pub struct Snapshot {
     pub(super) beginning: [u8; 32],
     pub(super) config: Vec<u8>,
     pub(super) keyring: Vec<u8>,
+    /// If it was folded without its keys: the MACs that the unseal must check.
+    pub(super) unverified: Option<Vec<u8>>,
 }
 
 impl Snapshot {
@@ -209,35 +233,16 @@ impl Snapshot {
     /// When it is damaged, or cannot be read.
     pub fn check(source: impl Read) -> Result<Self, SnapshotError> {
         let mut reader = SnapshotReader::open(unpacked(source)?)?;
-        let (mut config, mut keyring) = (None, None);
-        loop {
-            let rows = reader.next_rows()?;
-            if rows.is_empty() {
-                break;
-            }
-            for (key, row) in rows {
-                if key == SystemKey::SealConfig.to_bytes() {
-                    config = Some(row.value);
-                } else if key == SystemKey::Keyring.to_bytes() {
-                    keyring = Some(row.value);
-                }
-            }
+        let mut keys = Vec::new();
+        while let rows = reader.next_rows()?
+            && !rows.is_empty()
+        {
+            keys.extend(
+                rows.into_iter()
+                    .filter(|(key, _)| key.first() == Some(&(Space::System as u8))),
+            );
         }
-        let (Some(end), Some(config), Some(keyring)) = (reader.end, config, keyring) else {
-            return Err(SnapshotError::Damaged("it has no key ring"));
-        };
-        let seal = SealConfig::decode(&config).ok_or(SnapshotError::Version)?;
-        if seal.cluster != reader.header.cluster {
-            return Err(SnapshotError::Damaged("the header is of another cluster"));
-        }
-        Ok(Self {
-            header: reader.header,
-            beginning: reader.beginning,
-            end,
-            seal,
-            config,
-            keyring,
-        })
+        reader.into_snapshot(keys)
     }
 
     /// Reads only the header and the end of a file, and does not notice damage in between. Reads all of an archive.

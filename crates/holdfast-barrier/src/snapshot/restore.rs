@@ -40,7 +40,7 @@ use tokio::time::Instant;
 /// Who restores a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Restorer {
-    /// Anyone, because the cluster is not initialised. It must still be so.
+    /// Anyone, because the cluster is not initialised or its last restore was rejected. It must still be so.
     Anyone,
     /// A caller who may do it.
     Operator {
@@ -168,6 +168,22 @@ impl Barrier {
         is_running(&*self.replica().view()?)
     }
 
+    /// Whether an unseal of this node has found that the restored archive was altered. Nobody can have a token then.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn has_rejected_restore(&self) -> Result<bool, StorageFault> {
+        Ok(self.has_rejected(
+            self.replica()
+                .view()?
+                .written_at(&SystemKey::Keyring.to_bytes())?,
+        ))
+    }
+
+    fn has_rejected(&self, keyring_at: u64) -> bool {
+        *self.rejected_keyring.lock() == Some(keyring_at)
+    }
+
     /// Whether a file that begins so can complete the interrupted restore. True if there is none.
     ///
     /// # Errors
@@ -252,6 +268,12 @@ impl Barrier {
             (Restorer::Anyone, None, None) => {
                 asserts = rows.into_iter().map(|key| (key, 0)).collect();
             }
+            (Restorer::Anyone, Some(config), Some(keyring))
+                if self.has_rejected(keyring.written_at) =>
+            {
+                let removed = rows.into_iter().zip([config, keyring]);
+                writes.extend(removed.map(|(key, row)| remove(key, row.written_at)));
+            }
             (Restorer::Operator { force }, Some(config), Some(keyring)) => {
                 self.check(snapshot, force)?;
                 self.carry_over(snapshot, &mut asserts, &mut writes)?;
@@ -281,6 +303,11 @@ impl Barrier {
         let refuse = |why| Err(RestoreError::NeedsForce(why));
         if snapshot.header.cluster != txn.keys.cluster {
             return refuse("the snapshot is of another cluster");
+        }
+        if snapshot.unverified.is_some() {
+            return refuse(
+                "this cluster lacks the archive's root key, so only the unseal can check its MACs",
+            );
         }
         if tag(&tag_key(&txn.keys), &snapshot.end.digest) != snapshot.end.tag {
             return refuse("the snapshot was not written by an unsealed node of this cluster");
@@ -468,6 +495,10 @@ impl Barrier {
                 Write::Put(put_seal(&*view)?),
             ];
             writes.extend(calendar);
+            if let Some(macs) = snapshot.unverified.clone() {
+                let replaces = view.written_at(&SystemKey::Unverified.to_bytes())?;
+                writes.push(put(SystemKey::Unverified, replaces, macs));
+            }
             let (own, header) = (Instance::of(&*view)?, &snapshot.header);
             if mark.cluster != Some(header.cluster) || own.id != header.instance {
                 let mut id = [0; 16];

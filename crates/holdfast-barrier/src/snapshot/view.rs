@@ -198,31 +198,38 @@ impl Barrier {
         bool::from(is_whole).then_some(txn).ok_or(OpenError::Tag)
     }
 
-    /// Begins a transaction that reads the state in a snapshot of this cluster. It must not be committed.
-    ///
-    /// # Errors
-    /// When this node is sealed, or neither its root key nor a retired one opens the snapshot.
-    pub fn begin_in(&self, snapshot: &OpenSnapshot) -> Result<Txn, OpenError> {
+    /// Opens a snapshot's own keyring, because this cluster may have erased keys that it needs.
+    pub(super) fn keys_of_snapshot(
+        &self,
+        config: &SealConfig,
+        wrapped: &[u8],
+    ) -> Result<OpenKeys, OpenError> {
         let mut live = self.begin_local()?;
-        let row = |key: SystemKey| {
-            let row = snapshot.get(&key.to_bytes()).map_err(BeginError::from)?;
-            Ok::<_, OpenError>(row.ok_or(OpenError::Keys)?.value)
-        };
-        let config = SealConfig::decode(&row(SystemKey::SealConfig)?).ok_or(OpenError::Keys)?;
-        let wrapped = row(SystemKey::Keyring)?;
-        // The snapshot's own key ring, because this cluster may have erased keys that it needs.
         let retired = live.retired_root_keys()?;
         let (keyring, root_key) = std::iter::once(live.keys.root_key.duplicate())
             .chain(retired)
-            .find_map(|key| Some((open_keyring(&key, &config, &wrapped)?, key)))
+            .find_map(|key| Some((open_keyring(&key, config, wrapped)?, key)))
             .ok_or(OpenError::Keys)?;
-        let keys = OpenKeys::new(
+        Ok(OpenKeys::new(
             config.cluster,
             root_key,
             keyring,
             self.shared_environment(),
             live.keys.epoch_written_at,
-        );
+        ))
+    }
+
+    /// Begins a transaction that reads the state in a snapshot of this cluster. It must not be committed.
+    ///
+    /// # Errors
+    /// When this node is sealed, or neither its root key nor a retired one opens the snapshot.
+    pub fn begin_in(&self, snapshot: &OpenSnapshot) -> Result<Txn, OpenError> {
+        let row = |key: SystemKey| {
+            let row = snapshot.get(&key.to_bytes()).map_err(BeginError::from)?;
+            Ok::<_, OpenError>(row.ok_or(OpenError::Keys)?.value)
+        };
+        let config = SealConfig::decode(&row(SystemKey::SealConfig)?).ok_or(OpenError::Keys)?;
+        let keys = self.keys_of_snapshot(&config, &row(SystemKey::Keyring)?)?;
         let wall_ms = self.environment().wall_ms();
         let view = Box::new(snapshot.clone());
         Ok(Txn::new(

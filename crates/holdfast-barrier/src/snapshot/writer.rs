@@ -1,7 +1,7 @@
 //! Writes a view of the state as a snapshot file, part by part.
 
 use super::format::{
-    END, HEADER, MAGIC, Marks, PART_BYTES, PART_ROWS, ROWS, SnapshotEnd, SnapshotHeader, part, tag,
+    END, Marks, PART_BYTES, PART_ROWS, ROWS, SnapshotEnd, SnapshotHeader, part, tag,
 };
 use crate::barrier::{Barrier, BeginError};
 use crate::instance::Instance;
@@ -149,12 +149,7 @@ impl SnapshotWriter {
             Next::Nothing => return Ok(None),
             Next::Header => {
                 self.next = Next::Records(vec![Space::Record as u8]);
-                [
-                    MAGIC,
-                    &[self.header.layout()],
-                    &part(HEADER, &self.header.encode()),
-                ]
-                .concat()
+                self.header.file_start()
             }
             Next::Records(mut from) => loop {
                 let prefix = [Space::Record as u8];
@@ -202,7 +197,7 @@ impl Iterator for SnapshotWriter {
     }
 }
 
-fn encode(rows: &[(Key, Row)]) -> Vec<u8> {
+pub(super) fn encode(rows: &[(Key, Row)]) -> Vec<u8> {
     let mut body = Vec::with_capacity(PART_BYTES);
     for (key, row) in rows {
         let row = row.encode();
