@@ -207,4 +207,7 @@ impl FormatGate {
 
     /// A disabled mount keeps its data until it is purged, and a mount can be restored from a snapshot.
     pub const UNDO: Self = Self::since(15);
+
+    /// A schedule archives the log, and an unseal checks the MACs of a restored archive.
+    pub const CONTINUOUS_BACKUP: Self = Self::since(16);
 }

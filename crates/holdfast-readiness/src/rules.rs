@@ -4,8 +4,10 @@ use crate::facts::{Fact, Facts, ScheduleFacts, Unknown};
 use crate::report::{Checked, Weight};
 use crate::rules_of_quorum::faults;
 use holdfast_sanitize::shell_word;
-use holdfast_wire::{AuditDevice, HolderCustody, SwitchEffect, UnrevokedLeases};
+use holdfast_wire::{ArchiveProbe, AuditDevice, HolderCustody, SwitchEffect, UnrevokedLeases};
 
+/// The RPO of a continuous backup.
+const ARCHIVE_LAG_MS: u64 = 10_000;
 const HOUR_S: i64 = 60 * 60;
 const ROOT_ONLY: &str = "this version of the server examines only the root namespace";
 
@@ -400,6 +402,28 @@ fn schedule(facts: &Facts, checked: &mut Checked, one: &ScheduleFacts) -> Fact<(
     Ok(())
 }
 
+fn archive(checked: &mut Checked, one: &ScheduleFacts) {
+    // `schedule` reports a pause, and a probe that is unknown.
+    if one.config.continuous != Some(true) || one.status.last_snapshot_error.contains("paused") {
+        return;
+    }
+    let error = one.status.archive_error.as_deref().unwrap_or_default();
+    let what = match one.probe.as_ref().map(|probe| &probe.archive) {
+        _ if !error.is_empty() => format!("fails ({error})"),
+        Ok(Some(ArchiveProbe::Failed { error })) => {
+            format!("cannot be restored to the present ({error})")
+        }
+        Ok(Some(ArchiveProbe::Found { time, lag_ms, .. })) if *lag_ms > ARCHIVE_LAG_MS => {
+            format!("lags by {} seconds, and ends at {time}", lag_ms / 1000)
+        }
+        Ok(None) => return checked.skip("the node did not examine the continuous backup"),
+        _ => return,
+    };
+    let name = &one.name;
+    checked.add(Weight::Serious, format!("The continuous backup of schedule {name} {what}"), "the newest changes are lost if the cluster is",
+format!("repair the destination; if it has lost files: holdfast operator snapshot schedule run {name}"));
+}
+
 fn schedules(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     let schedules = facts.schedules.as_ref()?;
     let remote = "holdfast operator snapshot schedule set hourly --every 1h --to s3://BUCKET/FOLDER --access-key ID";
@@ -414,6 +438,7 @@ fn schedules(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     }
     for one in schedules {
         schedule(facts, checked, one)?;
+        archive(checked, one);
     }
     if schedules
         .iter()

@@ -10,6 +10,7 @@ use crate::cluster::gameday::injector::FaultInjector;
 use crate::cluster::members::{self, Authority, Observed, authority, carried, restored_ca};
 use crate::cluster::own_state::{Certificates, OwnState, SettingsReport, StartSettings};
 use crate::cluster::settings::{self, SettingsRevision};
+use crate::cluster::snapshots::destination::BackupDestination;
 use crate::cluster::snapshots::{Snapshots, download, restored};
 use crate::features::anomalies::Accesses;
 use crate::features::audit_search;
@@ -93,6 +94,13 @@ impl Core {
             set_trace_parent: |_, _| {},
             base: Base::new(barrier, info, kinds),
         }
+    }
+
+    /// Makes all schedules save there, for simulations.
+    #[must_use]
+    pub fn with_backup_destination(mut self, destination: Arc<dyn BackupDestination>) -> Self {
+        self.snapshots.simulated = Some(destination);
+        self
     }
 
     /// Serves only the node's actions that need no token, such as unsealing, so that nobody can log in.
@@ -298,8 +306,8 @@ impl Core {
         leader::run_leader(&self.base, leads).await;
     }
 
-    /// Saves scheduled snapshots.
-    pub async fn run_snapshots(&self, leads: impl Fn() -> bool + Send) {
+    /// Saves scheduled snapshots and continuous backups.
+    pub async fn run_snapshots(&self, leads: impl Fn() -> bool + Send + Sync) {
         self.snapshots.run_snapshots(&self.base, leads).await;
     }
 

@@ -83,6 +83,7 @@ pub struct ScheduleConfig {
     /// In seconds.
     pub interval: u64,
     pub storage_type: String,
+    pub continuous: Option<bool>,
 }
 
 /// `sys/storage/raft/snapshot-auto/status/NAME`.
@@ -92,6 +93,8 @@ pub struct ScheduleStatus {
     pub last_snapshot_error: String,
     pub last_retention_warning: String,
     pub last_snapshot_predates_rekey: Option<bool>,
+    /// Why the leader cannot write segments; empty if it can.
+    pub archive_error: Option<String>,
 }
 
 /// `sys/storage/raft/snapshot-auto/probe/NAME`.
@@ -99,6 +102,24 @@ pub struct ScheduleStatus {
 pub struct SnapshotProbe {
     /// Empty if the start of the newest snapshot can be read.
     pub error: String,
+    /// Only for a continuous backup.
+    pub archive: Option<ArchiveProbe>,
+}
+
+/// What the destination of a continuous backup has from its newest base on.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum ArchiveProbe {
+    Failed {
+        error: String,
+    },
+    Found {
+        /// The last point that can be restored.
+        time: String,
+        index: u64,
+        /// The age of the oldest change after it; 0 if there is none.
+        lag_ms: u64,
+    },
 }
 
 /// `sys/ceremonies`.

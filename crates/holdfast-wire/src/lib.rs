@@ -9,8 +9,8 @@ mod nodes;
 pub mod undo;
 
 pub use cluster::{
-    AffectedRule, AuditDevice, CeremonyOverview, CreateUpdateStatus, CustodyCounts, FailingLeases,
-    HolderCustody, HolderRoster, MigrationStatus, ParkedJob, ParkedJobs, PathAccess,
+    AffectedRule, ArchiveProbe, AuditDevice, CeremonyOverview, CreateUpdateStatus, CustodyCounts,
+    FailingLeases, HolderCustody, HolderRoster, MigrationStatus, ParkedJob, ParkedJobs, PathAccess,
     RehearsalResult, Rehearsals, ScheduleConfig, ScheduleStatus, SnapshotProbe, SwitchEffect,
     SwitchedRoute, TokenWithAccess, UnrevokedLeases,
 };

@@ -95,7 +95,7 @@ impl Core {
         request: &Request,
     ) -> Result<Reply, Refusal> {
         let client = &request.client;
-        let (base, barrier, snapshots) = (&self.base, self.barrier(), &self.snapshots);
+        let (base, barrier, snapshots) = (&self.base, &self.base.barrier, &self.snapshots);
         match action {
             NodeAction::InitStatus => init::status(base),
             NodeAction::Init => init::initialize(base, fields).await,
@@ -128,7 +128,7 @@ impl Core {
                 members::act_on_members(base, &self.observed, &self.own_state, action, fields).await
             }
             NodeAction::SaveSnapshot => match fields.text("name") {
-                Some(schedule) => snapshots.send_saved(base, schedule).await,
+                Some(name) => Box::pin(snapshots.send_saved(base, name, fields)).await,
                 None => snapshots.send_snapshot(base).await,
             },
             NodeAction::RestoreSnapshot { force } => {
@@ -136,7 +136,7 @@ impl Core {
                     .restore_snapshot(base, client, Restorer::Operator { force })
                     .await
             }
-            NodeAction::ProbeSnapshot => snapshots.probe_saved(base, fields).await,
+            NodeAction::ProbeSnapshot => Box::pin(snapshots.probe_saved(base, fields)).await,
             NodeAction::LoadSnapshot => snapshots.load_snapshot(barrier, client).await,
             NodeAction::SnapshotContents => contents::list(snapshots, barrier, client).await,
             NodeAction::PreviewRestore => Box::pin(snapshots.preview_restore(base, client)).await,

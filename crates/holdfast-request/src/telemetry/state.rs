@@ -9,6 +9,7 @@ use super::sheet::{Labels, Sheet, label};
 use crate::base::Base;
 use crate::cluster::members::Observed;
 use crate::cluster::own_state::Certificates;
+use crate::cluster::snapshots::archive_status::{self, ArchiveHealth};
 use crate::cluster::snapshots::schedule;
 use crate::cluster::status::member_facts;
 use crate::features::anomalies::Accesses;
@@ -361,6 +362,7 @@ fn secrets(sheet: &mut Sheet, barrier: &Barrier, accesses: &Accesses) {
 struct Stored {
     /// The age in milliseconds of the oldest schedule's last snapshot, and the number of failing schedules.
     snapshots: Option<(u64, u64)>,
+    archives: Vec<ArchiveHealth>,
     overdue_ms: u64,
 }
 
@@ -369,6 +371,7 @@ impl Stored {
         let due_ms = holdfast_lease::next_ms(txn)?.unwrap_or(u64::MAX);
         Ok(Self {
             snapshots: schedule::health(txn)?,
+            archives: archive_status::health(txn)?,
             overdue_ms: txn.now_ms().saturating_sub(due_ms),
         })
     }
@@ -391,6 +394,16 @@ fn stored(sheet: &mut Sheet, barrier: &Barrier) {
         "Number of schedules whose last snapshot failed",
         snapshots.map_or(0, |(_, failing)| failing),
     );
+    let archives = read.iter().flat_map(|read| &read.archives);
+    sheet.seconds(
+        "continuous_backup_lag",
+        "Age of the oldest change that a continuous backup cannot restore yet; only on the leader",
+        archives
+            .clone()
+            .filter_map(|one| Some((label("schedule", &one.schedule), seconds(one.lag_ms?)))),
+    );
+    sheet.counters("continuous_backup_gaps", "Number of times that a continuous backup could not continue, and began again with a new base snapshot",
+archives.map(|one| (label("schedule", &one.schedule), one.gaps)));
     sheet.seconds(
         "expiry_overdue",
         "How long the oldest expired item has waited for the leader to process it",

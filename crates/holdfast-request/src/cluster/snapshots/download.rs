@@ -1,13 +1,18 @@
 //! Sends the newest snapshot of a schedule to a client, from the bucket or from the node that saved it.
 
-use super::{PART_TIME, Snapshots, blocking, schedule};
+use super::archive_reader::SavedArchive;
+use super::destination::{BackupDestination, LAST_NAME};
+use super::{PART_TIME, Snapshots, blocking, files, schedule};
 use crate::base::Base;
 use bytes::Bytes;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt as _, TryStreamExt as _};
 use holdfast_barrier::Barrier;
+use holdfast_barrier::snapshot::continuous::{SEGMENT_BYTES_MAX, SegmentName};
 use holdfast_connectors::aws::s3::Bucket;
 use holdfast_contract::{Fields, Purpose, Refusal, Reply};
 use holdfast_types::{NamespaceId, NodeId};
-use holdfast_wire::SnapshotProbe;
+use holdfast_wire::{ArchiveProbe, SnapshotProbe};
 use serde_json::json;
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom};
@@ -20,11 +25,17 @@ use tokio::sync::mpsc;
 pub(crate) const FILE_PART: &[u8] = b"snapshot part\0";
 /// Fits a message between nodes.
 const PART_BYTES: usize = 512 * 1024;
+/// Number of the names of segments that fit a message between nodes.
+const NAMES_AT_ONCE: usize = 3000;
+/// In a question, it stands between a folder and the name after which the listing begins.
+const LIST_AFTER: char = '\0';
+const MOVED: &str = "the destination of the schedule has changed; save a new snapshot";
 const PROBE_TIME: Duration = Duration::from_secs(10);
 
-/// A snapshot that a schedule has saved.
-struct SavedFile {
-    url: String,
+/// A file or a folder that a schedule has saved.
+#[derive(Clone)]
+pub(super) struct SavedFile {
+    pub(super) url: String,
     bucket: Option<Bucket>,
     barrier: Arc<Barrier>,
     directory: Option<PathBuf>,
@@ -44,17 +55,84 @@ impl SavedFile {
         Err(format!("{}: {why}", self.url))
     }
 
+    pub(super) fn at(&self, url: String) -> Self {
+        Self {
+            url,
+            ..self.clone()
+        }
+    }
+
+    fn path_in(&self, bucket: &Bucket) -> Result<&str, &'static str> {
+        self.url
+            .strip_prefix(&format!("s3://{}/", bucket.name))
+            .ok_or(MOVED)
+    }
+
+    /// The whole file, in parts that are not empty.
+    pub(super) fn parts(self) -> BoxStream<'static, Result<Vec<u8>, String>> {
+        Box::pin(stream::try_unfold((self, 0), async |(file, from)| {
+            let part = file
+                .part(from)
+                .await
+                .map_err(|why| format!("cannot read {}: {why}", file.url))?;
+            let next = from + part.len() as u64;
+            Ok((next > from).then_some((part, (file, next))))
+        }))
+    }
+
+    pub(super) async fn segment(self) -> Result<Vec<u8>, String> {
+        match &self.bucket {
+            Some(bucket) => bucket.get_segment(self.path_in(bucket)?).await,
+            None => {
+                self.parts()
+                    .take(SEGMENT_BYTES_MAX / PART_BYTES)
+                    .try_concat()
+                    .await
+            }
+        }
+    }
+
+    /// The segments in this folder from a time on.
+    pub(super) async fn segments_from(&self, time: &str) -> Result<Vec<SegmentName>, String> {
+        if let Some(bucket) = &self.bucket {
+            let paths = bucket.paths(self.path_in(bucket)?, time..LAST_NAME).await?;
+            return Ok(paths
+                .iter()
+                .filter_map(|path| SegmentName::parse(path))
+                .collect());
+        }
+        let mut names = Vec::new();
+        loop {
+            let (known, after) = (
+                names.len(),
+                names
+                    .last()
+                    .map_or_else(|| time.to_owned(), SegmentName::to_string),
+            );
+            let page = self
+                .at(format!("{}{LIST_AFTER}{after}", self.url))
+                .part(0)
+                .await?;
+            names.extend(
+                String::from_utf8_lossy(&page)
+                    .lines()
+                    .filter_map(SegmentName::parse),
+            );
+            if names.len() - known < NAMES_AT_ONCE {
+                return Ok(names);
+            }
+        }
+    }
+
     /// The bytes from this offset on; none at the end.
     async fn part(&self, from: u64) -> Result<Vec<u8>, String> {
-        let moved = "the destination of the schedule has changed; save a new snapshot";
         if let Some(bucket) = &self.bucket {
-            let name = self.url.strip_prefix(&format!("s3://{}/", bucket.name));
-            let part = Box::pin(bucket.read(name.ok_or(moved)?, from, PART_BYTES)).await;
+            let part = Box::pin(bucket.read(self.path_in(bucket)?, from, PART_BYTES)).await;
             return part.map_err(|why| why.to_string());
         }
-        let rest = self.url.strip_prefix("file://node-").ok_or(moved)?;
+        let rest = self.url.strip_prefix("file://node-").ok_or(MOVED)?;
         let path = rest.trim_start_matches(|c: char| c.is_ascii_digit());
-        let node = NodeId(rest[..rest.len() - path.len()].parse().or(Err(moved))?);
+        let node = NodeId(rest[..rest.len() - path.len()].parse().or(Err(MOVED))?);
         let question = [FILE_PART, &from.to_be_bytes(), path.as_bytes()].concat();
         let answer = if node == self.barrier.replica().status().node {
             file_part(self.directory.clone(), question).await.into()
@@ -66,20 +144,33 @@ impl SavedFile {
     }
 }
 
-/// Answers a question that begins with [`FILE_PART`]. It reads only scheduled snapshots in `directory`.
+/// Answers a question that begins with [`FILE_PART`]. It reads only scheduled snapshots and segments in `directory`.
 pub(crate) async fn file_part(directory: Option<PathBuf>, question: Vec<u8>) -> Vec<u8> {
     let read = move || {
         let refused = || io::Error::other("it is not in the node's snapshot directory");
         let (from, path) = (question[FILE_PART.len()..].split_first_chunk()).ok_or_else(refused)?;
-        let path = Path::new(str::from_utf8(path).map_err(io::Error::other)?);
+        let text = str::from_utf8(path).map_err(io::Error::other)?;
+        let (folder, after) = text.split_once(LIST_AFTER).unzip();
+        let path = Path::new(folder.unwrap_or(text));
         directory
             .and_then(|directory| path.strip_prefix(directory).ok())
             .filter(|name| {
                 name.components()
                     .all(|it| matches!(it, Component::Normal(_)))
             })
-            .filter(|name| name.extension().is_some_and(|end| end == "snap"))
+            .filter(|name| {
+                after.is_some()
+                    || SegmentName::parse(text).is_some()
+                    || name.extension().is_some_and(|end| end == "snap")
+            })
             .ok_or_else(refused)?;
+        if let Some(after) = after {
+            let mut names = files::list(path, "")?;
+            names.retain(|name| name.as_str() > after && SegmentName::parse(name).is_some());
+            names.sort_unstable();
+            names.truncate(NAMES_AT_ONCE);
+            return Ok([FILE_PART, names.join("\n").as_bytes()].concat());
+        }
         let (mut file, mut answer) = (File::open(path)?, FILE_PART.to_vec());
         file.seek(SeekFrom::Start(u64::from_be_bytes(*from)))?;
         file.take(PART_BYTES as u64).read_to_end(&mut answer)?;
@@ -104,34 +195,69 @@ impl Snapshots {
     }
 
     pub(crate) async fn probe_saved(&self, base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
-        let (mut file, running) = self.saved(base, fields.text("name").unwrap_or_default())?;
-        let mut probed = file.probe(base).await;
+        let name = fields.text("name").unwrap_or_default();
+        let (mut file, running) = self.saved(base, name)?;
+        let is_continuous = schedule::load(&mut base.begin_local()?, name)?
+            .is_some_and(|schedule| schedule.continuous);
+        let archive = is_continuous.then_some(async {
+            let probe = base
+                .asker(NamespaceId::ROOT, Purpose::Other)
+                .scope(SavedArchive::probe(base, name, &file));
+            let probed = tokio::time::timeout(PROBE_TIME * 2, Box::pin(probe)).await;
+            probed
+                .map_or_else(
+                    |_| Err("no answer in time".to_owned()),
+                    |found| found.map_err(|why| why.to_string()),
+                )
+                .unwrap_or_else(|error| ArchiveProbe::Failed { error })
+        });
+        let (mut probed, archive) = tokio::join!(
+            file.probe(base),
+            futures::future::OptionFuture::from(archive)
+        );
         // Retention deletes a snapshot before its successor is recorded.
         if probed.is_err() && !running.is_empty() {
             file.url = running;
             probed = file.probe(base).await.or(probed);
         }
         let error = probed.err().unwrap_or_default();
-        Ok(Reply::json(json!(SnapshotProbe { error })))
+        Ok(Reply::json(json!(SnapshotProbe { error, archive })))
     }
 
-    pub(crate) async fn send_saved(&self, base: &Base, name: &str) -> Result<Reply, Refusal> {
+    pub(crate) async fn send_saved(
+        &self,
+        base: &Base,
+        name: &str,
+        fields: &Fields,
+    ) -> Result<Reply, Refusal> {
         let turn = self.turn_to_send()?;
         let (file, _) = self.saved(base, name)?;
         let asker = base.asker(NamespaceId::ROOT, Purpose::Other);
-        let mut part = (asker.clone().scope(file.part(0)).await)
-            .map_err(|why| Refusal::Unavailable(format!("cannot read {}: {why}", file.url)))?;
+        let mut source = match fields.boolean("archive") == Some(true) {
+            true => asker
+                .clone()
+                .scope(Box::pin(SavedArchive::list(base, name, &file)))
+                .await?
+                .bundle(),
+            false => file.parts(),
+        };
+        let mut part = asker
+            .clone()
+            .scope(source.try_next())
+            .await
+            .map_err(Refusal::Unavailable)?;
         let (sender, parts) = mpsc::channel(1);
         tokio::spawn(asker.scope(async move {
-            let (_turn, mut from) = (turn, 0);
+            let _turn = turn;
             loop {
-                let length = part.len() as u64;
-                let sent = sender.send_timeout(Bytes::from(part), PART_TIME).await;
-                if sent.is_err() || length == 0 {
+                let is_last = part.is_none();
+                let sent = sender
+                    .send_timeout(Bytes::from(part.unwrap_or_default()), PART_TIME)
+                    .await;
+                if sent.is_err() || is_last {
                     return;
                 }
-                from += length;
-                part = match file.part(from).await {
+                part = match source.try_next().await {
                     Ok(part) => part,
                     Err(error) => return tracing::error!(error, "cannot read a saved snapshot"),
                 };

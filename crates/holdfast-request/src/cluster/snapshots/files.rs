@@ -1,10 +1,13 @@
 //! Snapshot files on this node's disk. All functions but [`begin`] block.
 
 use bytes::Bytes;
+use holdfast_barrier::Barrier;
+use holdfast_barrier::snapshot::continuous::{BundleStart, fold_bundle, is_bundle};
 use holdfast_barrier::snapshot::{
     Snapshot, SnapshotError, SnapshotReader, SnapshotWriter, unpacked,
 };
 use holdfast_contract::Parts;
+use holdfast_machine::{DiskRoom, DiskSpace};
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, BufReader, Read, Seek, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -39,8 +42,14 @@ pub(crate) enum FileError {
     TooLarge,
     #[error("another snapshot was not restored completely; restore that one again first")]
     OtherRestore,
-    #[error("the disk of this node has too little space: it needs twice the size of the snapshot")]
+    #[error(
+        "the disk of this node has too little space: it needs twice the size of a snapshot, or three times that of a base with its segments"
+    )]
     NoRoom,
+    #[error(
+        "the disk of the snapshot directory is low on space, which is left to the node; free some"
+    )]
+    LowDisk,
 }
 
 /// Creates a file that only this user can read. An old one is replaced.
@@ -49,24 +58,76 @@ fn create(path: &Path) -> io::Result<File> {
         let mut builder = DirBuilder::new();
         builder.recursive(true).mode(0o700).create(directory)?;
     }
-    match std::fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
+    remove(path)?;
     let mut options = OpenOptions::new();
     options.read(true).write(true).create_new(true).mode(0o600);
     options.open(path)
 }
 
-/// Writes a snapshot and reads it back. The file gets its name only when it is complete and on disk.
-pub(crate) fn write(path: &Path, parts: SnapshotWriter) -> Result<Snapshot, FileError> {
+/// Succeeds if there is no such file.
+pub(super) fn remove(path: &Path) -> io::Result<()> {
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Creates a file without a name, so that no crash leaves it behind.
+fn create_unnamed(path: &Path) -> io::Result<File> {
+    let file = create(path)?;
+    std::fs::remove_file(path).map(|()| file)
+}
+
+fn space(file: &File) -> io::Result<DiskSpace> {
+    let space = rustix::fs::fstatvfs(file)?;
+    Ok(DiskSpace {
+        free: space.f_bavail.saturating_mul(space.f_frsize),
+        total: space.f_blocks.saturating_mul(space.f_frsize),
+    })
+}
+
+/// The directory may be on the disk of the node's data.
+fn append(file: &mut File, bytes: &[u8], leaves_room: bool) -> Result<(), FileError> {
+    if leaves_room && space(file)?.room() != DiskRoom::Enough {
+        return Err(FileError::LowDisk);
+    }
+    Ok(file.write_all(bytes)?)
+}
+
+/// Writes a snapshot and reads it back. With `leaves_room`, it fails when the disk runs low.
+pub(crate) fn write(
+    path: &Path,
+    parts: SnapshotWriter,
+    leaves_room: bool,
+) -> Result<Snapshot, FileError> {
+    write_atomically(path, |mut file| {
+        for part in parts {
+            append(&mut file, &part.map_err(|_| FileError::State)?, leaves_room)?;
+        }
+        file.sync_all()?;
+        check(&mut file)
+    })
+}
+
+pub(super) fn write_segment(path: &Path, bytes: &[u8]) -> Result<(), FileError> {
+    write_atomically(path, |mut file| {
+        append(&mut file, bytes, true)?;
+        Ok(file.sync_all()?)
+    })
+}
+
+/// The file gets its name only after `fill` has written and synced it.
+fn write_atomically<T>(
+    path: &Path,
+    fill: impl FnOnce(File) -> Result<T, FileError>,
+) -> Result<T, FileError> {
     let unfinished = unfinished(path);
-    let written = write_unfinished(&unfinished, parts).and_then(|snapshot| {
+    let written = fill(create(&unfinished)?).and_then(|filled| {
         std::fs::rename(&unfinished, path)?;
         if let Some(directory) = path.parent() {
             File::open(directory)?.sync_all()?;
         }
-        Ok(snapshot)
+        Ok(filled)
     });
     if written.is_err() {
         // What cannot be removed now is removed after the next snapshot.
@@ -96,15 +157,6 @@ pub(crate) fn outdated(names: Vec<String>, keep: usize) -> Vec<String> {
     finished.truncate(finished.len().saturating_sub(keep));
     outdated.append(&mut finished);
     outdated
-}
-
-fn write_unfinished(path: &Path, parts: SnapshotWriter) -> Result<Snapshot, FileError> {
-    let mut file = create(path)?;
-    for part in parts {
-        file.write_all(&part.map_err(|_| FileError::State)?)?;
-    }
-    file.sync_all()?;
-    check(&mut file)
 }
 
 /// Reads a snapshot from its beginning.
@@ -145,6 +197,9 @@ pub(crate) async fn begin(
 }
 
 fn beginning_of(start: &[u8]) -> Result<[u8; 32], SnapshotError> {
+    if is_bundle(start) {
+        return Ok(BundleStart::read(start)?.beginning());
+    }
     let reader = SnapshotReader::open(unpacked(start)?)?;
     Ok(*reader.beginning())
 }
@@ -181,13 +236,14 @@ impl Read for Arriving {
 
 /// Stores a snapshot that a client sends in a file without a name, so that no crash leaves it behind. Its beginning was
 /// received before. If it is in an archive, the file contains only the snapshot, from which rows can be read in any order.
+/// A bundle is folded into a snapshot.
 pub(crate) fn receive(
+    barrier: &Barrier,
     path: &Path,
     beginning: Vec<u8>,
     parts: Parts,
 ) -> Result<(Snapshot, File), FileError> {
-    let mut file = create(path)?;
-    std::fs::remove_file(path)?;
+    let (mut file, is_bundle) = (create_unnamed(path)?, is_bundle(&beginning));
     let arriving = Arriving::new(Bytes::from(beginning), parts);
     let mut source = unpacked(arriving).map_err(SnapshotError::from)?;
     let mut part = Vec::new();
@@ -202,21 +258,36 @@ pub(crate) fn receive(
         if length > UPLOAD_BYTES_MAX {
             return Err(FileError::TooLarge);
         }
-        let free = rustix::fs::fstatvfs(&file).map_err(io::Error::from)?;
-        // The restored state needs as much space again.
-        if free.f_bavail.saturating_mul(free.f_frsize) < length {
+        // The restored state needs as much space again, and so does the sorting of segments.
+        if space(&file)?.free < length * (1 + u64::from(is_bundle)) {
             return Err(FileError::NoRoom);
         }
         file.write_all(&part)?;
     }
-    Ok((check(&mut file)?, file))
+    if !is_bundle {
+        return Ok((check(&mut file)?, file));
+    }
+    file.rewind()?;
+    let mut folded = create_unnamed(path)?;
+    let snapshot = fold_bundle(
+        BufReader::new(file),
+        &folded,
+        &|| create_unnamed(path),
+        Some(barrier),
+    )?;
+    folded.rewind()?;
+    Ok((snapshot, folded))
 }
 
 /// The names of files that begin with a prefix, which may contain folders. Relative to the directory.
 pub(crate) fn list(directory: &Path, prefix: &str) -> io::Result<Vec<String>> {
     let folder = prefix.rsplit_once('/').map_or("", |(folder, _)| folder);
     let mut names = Vec::new();
-    for entry in std::fs::read_dir(directory.join(folder))? {
+    let entries = match std::fs::read_dir(directory.join(folder)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(names),
+        entries => entries?,
+    };
+    for entry in entries {
         let name = entry?.file_name();
         let name = Path::new(folder).join(name);
         names.extend(

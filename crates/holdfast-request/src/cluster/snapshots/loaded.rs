@@ -56,7 +56,7 @@ impl Snapshots {
     /// Receives and checks the snapshot in the request's body.
     pub(crate) async fn receive_open(
         &self,
-        barrier: &Barrier,
+        barrier: &Arc<Barrier>,
         client: &Client,
     ) -> Result<OpenSnapshot, Refusal> {
         let parts = client.upload.as_ref().and_then(Upload::take);
@@ -65,8 +65,9 @@ impl Snapshots {
         let beginning = files::begin(&mut parts, BEGINNING_TIME, |_| true).await;
         let beginning = beginning.map_err(not_received)?;
         let path = self.upload_path(barrier)?;
+        let barrier = Arc::clone(barrier);
         let work = move || {
-            let (_, file) = files::receive(&path, beginning, parts)?;
+            let (_, file) = files::receive(&barrier, &path, beginning, parts)?;
             Ok::<_, FileError>(OpenSnapshot::new(file)?)
         };
         blocking(work).await?.map_err(not_received)
@@ -75,7 +76,7 @@ impl Snapshots {
     /// Loads the snapshot in the request's body.
     pub(crate) async fn load_snapshot(
         &self,
-        barrier: &Barrier,
+        barrier: &Arc<Barrier>,
         client: &Client,
     ) -> Result<Reply, Refusal> {
         let snapshot = self.receive_open(barrier, client).await?;

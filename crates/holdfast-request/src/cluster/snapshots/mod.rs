@@ -1,5 +1,9 @@
 //! Saves and restores snapshots of the whole state.
 
+mod archive_reader;
+pub(crate) mod archive_status;
+mod archiver;
+pub(crate) mod destination;
 pub(crate) mod download;
 mod files;
 pub(crate) mod follow_ups;
@@ -61,6 +65,8 @@ const REVIVES: &str = "could revive destroyed secret IDs and devices in a new cl
 /// What limits and stores snapshots on this node.
 pub(crate) struct Snapshots {
     pub(crate) directory: Option<PathBuf>,
+    /// Replaces the destination of every schedule.
+    pub(crate) simulated: Option<Arc<dyn destination::BackupDestination>>,
     sending: Arc<Semaphore>,
     restoring: Semaphore,
     uploads: Uploads,
@@ -71,6 +77,7 @@ impl Snapshots {
     pub(crate) fn new(directory: Option<PathBuf>) -> Self {
         Self {
             directory,
+            simulated: None,
             sending: Arc::new(Semaphore::new(SENDING_MAX)),
             restoring: Semaphore::new(1),
             uploads: Uploads::default(),
@@ -148,7 +155,7 @@ impl Snapshots {
         let kept = directory.join(format!("{OLD_STATE}{index}.snapshot"));
         let path = kept.clone();
         let keep: Keep = Box::new(move |old| {
-            let written = files::write(&path, old).map_err(|why| why.to_string())?;
+            let written = files::write(&path, old, false).map_err(|why| why.to_string())?;
             forget_old_states(&directory).map_err(|why| why.to_string())?;
             Ok(written)
         });
@@ -184,7 +191,7 @@ impl Snapshots {
     /// Receives the snapshot in the request's body.
     async fn receive_snapshot(
         &self,
-        barrier: &Barrier,
+        barrier: &Arc<Barrier>,
         client: &Client,
         is_stranger: bool,
     ) -> Result<(Snapshot, File), Refusal> {
@@ -207,7 +214,8 @@ impl Snapshots {
         // After an interrupted restore, only clients who have that snapshot get here.
         let place = is_stranger.then(|| uploads.take(client.ip()).ok_or_else(busy));
         let place = place.transpose()?;
-        let received = blocking(move || files::receive(&path, beginning, parts)).await?;
+        let barrier = Arc::clone(barrier);
+        let received = blocking(move || files::receive(&barrier, &path, beginning, parts)).await?;
         drop(place);
         received.map_err(not_received)
     }
@@ -252,11 +260,17 @@ pub(crate) async fn snapshot(base: &Base) -> Result<SnapshotWriter, Refusal> {
     })
 }
 
-/// Whether the cluster is not initialised, or a restore was interrupted. There are no tokens then.
+/// Whether the cluster is not initialised, or a restore was interrupted or rejected. There are no tokens then.
 pub(crate) async fn has_no_tokens(base: &Base) -> Result<bool, Refusal> {
     let missing = || {
         let config = base.barrier.config().map_err(|why| base.fault(&why))?;
-        Ok::<_, Refusal>(config.is_none())
+        Ok::<_, Refusal>(
+            config.is_none()
+                || base
+                    .barrier
+                    .has_rejected_restore()
+                    .map_err(|why| base.fault(&why))?,
+        )
     };
     if !missing()? {
         return Ok(false);

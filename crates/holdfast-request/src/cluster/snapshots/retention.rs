@@ -9,11 +9,10 @@
 
 use super::files;
 use holdfast_barrier::snapshot::SnapshotHeader;
-use time::OffsetDateTime;
-use time::macros::format_description;
+use holdfast_barrier::snapshot::continuous::{is_time_text, time_text};
+use std::collections::BTreeSet;
 
 const EXTENSION: &str = ".snap";
-const TIME_LENGTH: usize = "20260102T030405Z".len();
 
 /// The files of one schedule of this cluster.
 pub(super) struct Series {
@@ -61,9 +60,26 @@ impl Series {
                 .as_deref()
                 .is_some_and(|from| time >= from),
         };
-        let is_time =
-            time.len() == TIME_LENGTH && time.bytes().all(|byte| byte.is_ascii_alphanumeric());
-        (is_time && is_own).then_some((time, index))
+        (is_time_text(time) && is_own).then_some((time, index))
+    }
+
+    /// How many snapshots a continuous backup must keep, so that every time from this one on has a base.
+    pub(super) fn count_to_cover(&self, names: &[String], from_ms: u64) -> usize {
+        let from = time_text(from_ms);
+        1 + names
+            .iter()
+            .filter_map(|name| self.order(name))
+            .filter(|(time, _)| *time >= from.as_str())
+            .count()
+    }
+
+    /// The time of the oldest snapshot that is not outdated; empty if there is none.
+    pub(super) fn oldest_time<'a>(&self, names: &'a [String], outdated: &[&String]) -> &'a str {
+        let outdated = BTreeSet::from_iter(outdated);
+        let kept = names.iter().filter(|name| !outdated.contains(name));
+        kept.filter_map(|name| self.order(name))
+            .min()
+            .map_or("", |(time, _)| time)
     }
 
     /// The snapshots to delete after the newest was saved: all but the last `keep`, and unfinished ones. Those that claim to
@@ -84,13 +100,6 @@ impl Series {
         outdated.extend(finished.into_iter().map(|(_, name)| name));
         outdated
     }
-}
-
-fn time_text(ms: u64) -> String {
-    let form = format_description!("[year][month][day]T[hour][minute][second]Z");
-    let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000);
-    let text = time.ok().and_then(|time| time.format(form).ok());
-    text.unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -20,13 +20,13 @@ pub(crate) static NODE_ROUTES: &[Route] = &[
     Route::new(
         "storage/raft/snapshot-download/{name}",
         "Downloads the newest snapshot of a schedule, from its bucket or from the node that saved it.",
-        &[super::schedule::NAME],
+        &[super::schedule::NAME, Field::new("archive", FieldKind::Boolean, "For a continuous backup: download the newest base with all its segments, as a bundle that a restore accepts.").public().in_query()],
         &[Method::node(Operation::Read, NodeAction::SaveSnapshot)],
     )
     .guard(Guard::Sudo),
     Route::new(
         "storage/raft/snapshot-auto/probe/{name}",
-        "Checks that the newest snapshot of a schedule still exists, by reading its start.",
+        "Checks that the newest snapshot of a schedule still exists, by reading its start. For a continuous backup, it also finds the last point that can be restored, and the lag.",
         &[super::schedule::NAME],
         &[Method::node(Operation::Read, NodeAction::ProbeSnapshot)],
     )

@@ -1,5 +1,6 @@
 //! Scheduled snapshots: their settings and results.
 
+use super::archive_status::ArchiveStatus;
 use holdfast_barrier::{Appended, FormatGate, Name, RestoreId, ScanGuard, Stored, Txn, TxnError};
 use holdfast_connectors::aws::{Key, s3::Bucket};
 use holdfast_contract::fields::public;
@@ -18,6 +19,10 @@ use zeroize::Zeroizing;
 const SCHEDULES_MAX: usize = 20;
 /// Minimum interval of a snapshot schedule in seconds.
 const INTERVAL_S_MIN: u64 = 60;
+/// Maximum interval in seconds between the base snapshots of a continuous backup.
+const BASE_INTERVAL_S_MAX: u64 = 7 * 24 * 3600;
+/// Maximum time in seconds that a continuous backup retains. A restore lists all its segments.
+const WINDOW_S_MAX: u64 = 90 * 24 * 3600;
 /// Maximum number of snapshots that a schedule retains.
 const RETAIN_MAX: i64 = 10_000;
 /// Maximum length in bytes of a snapshot schedule's name and of each of its prefixes. Bucket
@@ -25,7 +30,7 @@ const RETAIN_MAX: i64 = 10_000;
 const TEXT_BYTES_MAX: usize = 200;
 
 pub(super) const NAME: Field = public("name", FieldKind::Text, "Name of the schedule.").in_path();
-const SETTINGS: [Field; 17] = [
+const SETTINGS: [Field; 18] = [
     NAME,
     public(
         "interval",
@@ -35,7 +40,12 @@ const SETTINGS: [Field; 17] = [
     public(
         "retain",
         FieldKind::Integer,
-        "Number of snapshots to keep; 1 by default.",
+        "Number of snapshots to keep; 1 by default. A continuous backup keeps this many intervals.",
+    ),
+    public(
+        "continuous",
+        FieldKind::Boolean,
+        "Also archive every change, so that any point in time can be restored.",
     ),
     public(
         "storage_type",
@@ -143,9 +153,9 @@ pub(crate) static ROUTES: &[Route] = &[
 ];
 
 /// Settings of scheduled snapshots.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Schedule {
-    interval_s: u64,
+    pub(super) interval_s: u64,
     pub(crate) retain: u32,
     /// Folder or beginning of the names, without slashes around it.
     pub(crate) path_prefix: String,
@@ -155,17 +165,26 @@ pub(crate) struct Schedule {
     /// When the settings were last written, milliseconds since the Unix epoch.
     set_ms: u64,
     after_restore: RestoreId,
+    pub(super) continuous: bool,
+    /// Whether it was ever continuous, so that retention must look for segments.
+    pub(super) has_segments: bool,
 }
 
 impl Stored for Schedule {
-    const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: FormatGate::RESTORE_IDS,
-        members: &["after_restore"],
-    }];
+    const VERSION: u8 = 3;
+    const APPENDED: &'static [Appended] = &[
+        Appended {
+            format: FormatGate::RESTORE_IDS,
+            members: &["after_restore"],
+        },
+        Appended {
+            format: FormatGate::CONTINUOUS_BACKUP,
+            members: &["continuous", "has_segments"],
+        },
+    ];
 }
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct StoredBucket {
     name: String,
     region: String,
@@ -213,6 +232,59 @@ pub(crate) struct Saved {
 }
 
 impl Schedule {
+    /// The start of the paths of its files.
+    pub(super) fn prefix(&self) -> String {
+        match self.path_prefix.as_str() {
+            "" => self.file_prefix.clone(),
+            folder => format!("{folder}/{}", self.file_prefix),
+        }
+    }
+
+    pub(super) fn segment_folder(&self, txn: &Txn) -> Result<String, TxnError> {
+        Ok(format!("{}.{}/", self.prefix(), txn.cluster_fingerprint()?))
+    }
+
+    /// How far back a continuous backup can be restored.
+    pub(super) fn window_ms(&self) -> u64 {
+        self.interval_s
+            .saturating_mul(u64::from(self.retain) * 1000)
+    }
+
+    /// Differs if files go to another place.
+    fn location(&self) -> (String, Option<(&String, &String)>) {
+        (
+            self.prefix(),
+            self.bucket
+                .as_ref()
+                .map(|bucket| (&bucket.endpoint, &bucket.name)),
+        )
+    }
+
+    fn check(&self, txn: &mut Txn) -> Result<(), Refusal> {
+        if self.continuous && self.interval_s > BASE_INTERVAL_S_MAX {
+            return Err(Refusal::field(
+                "interval",
+                "must be at most 7 days in a continuous backup",
+            ));
+        }
+        if self.continuous && self.window_ms() > WINDOW_S_MAX * 1000 {
+            return Err(Refusal::field(
+                "retain",
+                "times the interval must be at most 90 days in a continuous backup; keep older snapshots with a second schedule",
+            ));
+        }
+        let Some(bucket) = self.bucket() else {
+            return Ok(());
+        };
+        // A leader of an earlier version has no cloud identity, so its snapshots would fail.
+        if bucket.key.id.is_empty() && !txn.supports(FormatGate::CLOUD_IDENTITY)? {
+            return Err(TxnError::NeedsUpgrade("aws_access_key_id").into());
+        }
+        bucket
+            .check()
+            .map_err(|why| Refusal::Invalid(why.to_string()))
+    }
+
     /// Whether it stopped because a snapshot was restored since. The restored cluster may be a copy, which must not delete the
     /// backups of the other one.
     fn is_paused(&self, txn: &Txn) -> bool {
@@ -248,7 +320,7 @@ impl Status {
     }
 
     /// When the next snapshot is due: at once after a rekey, unless it waits to repeat a failure.
-    fn due_ms(&self, txn: &mut Txn) -> Result<u64, TxnError> {
+    pub(super) fn due_ms(&self, txn: &mut Txn) -> Result<u64, TxnError> {
         if self.failures == 0 && self.predates_rekey(txn)? {
             return Ok(self.next_ms.min(txn.now_ms()));
         }
@@ -289,7 +361,7 @@ impl Status {
     }
 }
 
-fn root() -> Name {
+pub(super) fn root() -> Name {
     Name::new(NamespaceId::ROOT, Class::Config).with("snapshots")
 }
 
@@ -334,12 +406,28 @@ pub(crate) fn due(txn: &mut Txn) -> Result<Option<(String, Arc<Schedule>)>, TxnE
         if next_ms <= txn.now_ms()
             && let Some(schedule) = load(txn, &name)?
             && !schedule.is_paused(txn)
+            && !schedule.continuous
         {
             due.push((next_ms, name, schedule));
         }
     }
     let first = due.into_iter().min_by_key(|(next_ms, ..)| *next_ms);
     Ok(first.map(|(_, name, schedule)| (name, schedule)))
+}
+
+/// The continuous schedules that are not paused. They save their own snapshots.
+pub(super) fn continuous(txn: &mut Txn) -> Result<Vec<(String, Arc<Schedule>)>, TxnError> {
+    let mut all = Vec::new();
+    for name in names(txn)? {
+        if let Some(schedule) = load(txn, &name)?
+            && schedule.continuous
+            && !schedule.is_paused(txn)
+            && !txn.is_outbound_paused()?
+        {
+            all.push((name, schedule));
+        }
+    }
+    Ok(all)
 }
 
 /// The highest age of a schedule's newest snapshot, in milliseconds, and the number of schedules that fail. `None` without
@@ -380,6 +468,7 @@ fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let facts = ScheduleConfig {
         interval: schedule.interval_s,
         storage_type: storage_type.to_owned(),
+        continuous: Some(schedule.continuous),
     };
     let mut data = json!({
         "retain": schedule.retain,
@@ -453,6 +542,10 @@ fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         known.map(|known| &known.file_prefix),
         &format!("holdfast-{name}"),
     );
+    let continuous = call
+        .fields
+        .boolean("continuous")
+        .unwrap_or(known.is_some_and(|known| known.continuous));
     let schedule = Schedule {
         interval_s: interval_s
             .ok_or_else(|| Refusal::field("interval", "must be at least a minute"))?,
@@ -467,16 +560,14 @@ fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         bucket: bucket(call, known)?,
         set_ms: ctx.stamp_ms(),
         after_restore: ctx.txn.restore_id(),
+        continuous,
+        has_segments: continuous || known.is_some_and(|known| known.has_segments),
     };
-    // A leader of an earlier version has no cloud identity, so its snapshots would fail.
-    let needs_identity = (schedule.bucket.as_ref()).is_some_and(|bucket| bucket.key_id.is_empty());
-    if needs_identity && !ctx.txn.supports(FormatGate::CLOUD_IDENTITY)? {
-        return Err(TxnError::NeedsUpgrade("aws_access_key_id").into());
-    }
-    if let Some(bucket) = schedule.bucket() {
-        bucket
-            .check()
-            .map_err(|why| Refusal::Invalid(why.to_string()))?;
+    schedule.check(ctx.txn)?;
+    if known.is_some_and(|known| {
+        !continuous || known.is_paused(ctx.txn) || known.location() != schedule.location()
+    }) {
+        ctx.txn.delete(&ArchiveStatus::name(name))?;
     }
     ctx.txn.store(&config_name(name), &schedule)?;
     let now_ms = ctx.now_ms();
@@ -551,6 +642,7 @@ fn delete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     ctx.txn.delete(&config_name(call.param("name")))?;
     ctx.txn.delete(&status_name(call.param("name")))?;
+    ctx.txn.delete(&ArchiveStatus::name(call.param("name")))?;
     Ok(Reply::none())
 }
 
@@ -584,13 +676,17 @@ fn read_status(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> 
         ms => rfc3339(calendar.date(ms)).into(),
     };
     let saved = status.saved.as_ref();
+    let archive = ArchiveStatus::load(ctx.txn, call.param("name"))?;
     let facts = ScheduleStatus {
+        archive_error: Some(archive.failure.unwrap_or_default().0),
         last_snapshot_time: saved.map(|saved| rfc3339(calendar.date(saved.time_ms))),
         last_snapshot_error: status.error.clone(),
         last_retention_warning: warning,
         last_snapshot_predates_rekey: Some(status.predates_rekey(ctx.txn)?),
     };
     let displayed = json!({
+        "continuous": schedule.continuous,
+        "archive_gaps": archive.gaps,
         "consecutive_errors": status.failures,
         "snapshot_start": time(status.running_ms),
         "snapshot_url": status.running_url,

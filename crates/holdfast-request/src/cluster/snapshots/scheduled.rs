@@ -1,21 +1,19 @@
-//! Saves scheduled snapshots. The leader does this, one at a time.
+//! Saves scheduled snapshots. The leader does this, one at a time besides the bases of continuous backups.
 //!
 //! Each snapshot is read back after it was written. Only then older ones are deleted.
 
+use super::archiver::ActiveChain;
+use super::destination::{BackupDestination, LAST_NAME, NodeDirectory};
 use super::retention::Series;
 use super::schedule::{self, Saved, Schedule};
-use super::snapshot;
-use super::{blocking, files};
+use super::{Snapshots, snapshot};
 use crate::base::Base;
-use crate::cluster::snapshots::Snapshots;
-use bytes::Bytes;
-use holdfast_barrier::Barrier;
-use holdfast_barrier::snapshot::{Snapshot, SnapshotWriter};
-use holdfast_connectors::aws::s3::{Bucket, Lock, PART_BYTES};
+use holdfast_barrier::snapshot::continuous::SegmentName;
+use holdfast_connectors::aws::s3::Lock;
 use holdfast_contract::{Purpose, Refusal, mounts};
 use holdfast_types::NamespaceId;
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::mpsc;
 
 /// Interval at which schedules are checked.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -23,52 +21,115 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 impl Snapshots {
     /// Saves scheduled snapshots while `leads` returns true. Never returns. If two nodes do
     /// so for a short time, both snapshots are complete.
-    pub(crate) async fn run_snapshots(&self, base: &Base, leads: impl Fn() -> bool + Send) {
-        loop {
-            tokio::time::sleep(IDLE_INTERVAL).await;
-            if !leads() || base.barrier.is_sealed() {
-                continue;
+    pub(crate) async fn run_snapshots(&self, base: &Base, leads: impl Fn() -> bool + Send + Sync) {
+        let periodic = async {
+            loop {
+                tokio::time::sleep(IDLE_INTERVAL).await;
+                if leads()
+                    && let Err(error) = self.save_due(base).await
+                {
+                    tracing::warn!(%error, "scheduled snapshot failed, will retry");
+                }
             }
-            if let Err(error) = self.save_due(base).await {
-                tracing::warn!(%error, "scheduled snapshot failed, will retry");
-            }
-        }
+        };
+        let both = futures::future::join(Box::pin(periodic), self.run_archives(base, &leads));
+        base.asker(NamespaceId::ROOT, Purpose::Other)
+            .scope(both)
+            .await;
     }
 
     /// Saves a snapshot that is due, if there is one.
     async fn save_due(&self, base: &Base) -> Result<(), Refusal> {
-        let Ok(mut txn) = base.barrier.begin_local() else {
-            return Ok(());
+        let due = base
+            .barrier
+            .begin_local()
+            .map_or(Ok(None), |mut txn| schedule::due(&mut txn))?;
+        if let Some((name, schedule)) = due {
+            self.saver(base, name, schedule).save(None).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn saver<'a>(
+        &self,
+        base: &'a Base,
+        name: String,
+        schedule: Arc<Schedule>,
+    ) -> ScheduleSaver<'a> {
+        let destination: Arc<dyn BackupDestination> = match (&self.simulated, schedule.bucket()) {
+            (Some(simulated), _) => Arc::clone(simulated),
+            (None, Some(bucket)) => Arc::new(bucket),
+            (None, None) => Arc::new(NodeDirectory {
+                node: base.barrier.replica().status().node,
+                path: self.directory.clone(),
+                leaves_room: schedule.continuous,
+            }),
         };
-        let Some((name, schedule)) = schedule::due(&mut txn)? else {
-            return Ok(());
-        };
-        let prefix = match schedule.path_prefix.as_str() {
-            "" => format!("{}-", schedule.file_prefix),
-            folder => format!("{folder}/{}-", schedule.file_prefix),
-        };
-        let created_ms = schedule::load_status(&mut txn, &name)?.created_ms;
-        let (start_ms, jump) = (txn.stamp_ms(), txn.unconfirmed_jump());
-        drop(txn);
+        ScheduleSaver {
+            base,
+            name,
+            schedule,
+            destination,
+        }
+    }
+}
+
+/// A schedule with its destination.
+pub(super) struct ScheduleSaver<'a> {
+    pub(super) base: &'a Base,
+    pub(super) name: String,
+    pub(super) schedule: Arc<Schedule>,
+    pub(super) destination: Arc<dyn BackupDestination>,
+}
+
+impl ScheduleSaver<'_> {
+    /// Saves a snapshot, makes it a base of the chain, and deletes older backups. The status gets the result.
+    pub(super) async fn save(&self, chain: Option<&ActiveChain<'_>>) -> Result<(), Refusal> {
+        let Self {
+            base,
+            name,
+            schedule,
+            destination,
+        } = self;
         let snapshot = snapshot(base).await?;
-        let series = Series::new(prefix, snapshot.header(), created_ms)
-            .keeping_until(jump.map(|jump| jump.from_ms));
-        let path = series.newest.clone();
-        let url = self.url(&base.barrier, &schedule, &path);
-        change_status(base, &name, |status| status.begin(start_ms, &url)).await?;
-        let asker = base.asker(NamespaceId::ROOT, Purpose::Other);
-        let result = asker
-            .scope(Box::pin(self.save(&schedule, series, snapshot)))
-            .await;
-        let result = result.map(|(snapshot, warning)| {
+        let mut txn = base.begin_local()?;
+        if let Some(active) = chain
+            && !active.chain.lasts_until(&txn)?
+        {
+            return Ok(());
+        }
+        let created_ms = schedule::load_status(&mut txn, name)?.created_ms;
+        let series = Series::new(
+            format!("{}-", schedule.prefix()),
+            snapshot.header(),
+            created_ms,
+        )
+        .keeping_until(txn.unconfirmed_jump().map(|jump| jump.from_ms));
+        let (start_ms, url) = (txn.stamp_ms(), destination.url(&series.newest));
+        let folder = schedule
+            .has_segments
+            .then(|| schedule.segment_folder(&txn))
+            .transpose()?;
+        drop(txn);
+        change_status(base, name, |status| status.begin(start_ms, &url)).await?;
+        let result: Result<_, String> = async {
+            let snapshot = destination.save(&series.newest, snapshot).await?;
+            if let Some(active) = chain {
+                active.anchor(&snapshot).await?;
+            }
             let saved = Saved {
                 url,
                 time_ms: snapshot.header.time_ms,
                 index: snapshot.header.index,
                 records: snapshot.end.records,
             };
-            (saved, warning)
-        });
+            Ok((
+                saved,
+                self.delete_outdated(&series, start_ms, folder, chain)
+                    .await?,
+            ))
+        }
+        .await;
         match &result {
             Ok((saved, warning)) => {
                 tracing::info!(schedule = name, url = saved.url, "snapshot saved");
@@ -85,81 +146,73 @@ impl Snapshots {
             }
         }
         let end_ms = base.begin_local()?.stamp_ms();
-        change_status(base, &name, |status| {
-            status.end(&schedule, end_ms, result.clone())
+        change_status(base, name, |status| {
+            status.end(schedule, end_ms, result.clone())
         })
         .await
     }
 
-    /// Where a snapshot is stored, for operators.
-    fn url(&self, barrier: &Barrier, schedule: &Schedule, path: &str) -> String {
-        match schedule.bucket() {
-            Some(bucket) => format!("s3://{}/{path}", bucket.name),
-            None => {
-                let node = barrier.replica().status().node;
-                let directory = self.directory().unwrap_or_default();
-                format!("file://node-{node}{}", directory.join(path).display())
-            }
-        }
-    }
-
-    /// Saves a snapshot, reads it back, and deletes older ones. The text says why some of those are left.
-    async fn save(
+    /// Deletes snapshots, and then the segments before the oldest one that is left. The text says why some remain.
+    async fn delete_outdated(
         &self,
-        schedule: &Schedule,
-        series: Series,
-        snapshot: SnapshotWriter,
-    ) -> Result<(Snapshot, Option<String>), String> {
-        let text = |why: Refusal| why.to_string();
-        let keep = usize::try_from(schedule.retain).unwrap_or(usize::MAX);
-        if let Some(bucket) = schedule.bucket() {
-            let saved = send(&bucket, &series.newest, snapshot).await?;
-            let deleted = delete_outdated(&bucket, &series, keep).await;
-            return Ok((saved, deleted.map_err(|why| why.to_string())?));
-        }
-        let directory = self.directory().map_err(text)?;
-        let work = move || {
-            let saved = files::write(&directory.join(&series.newest), snapshot);
-            let saved = saved.map_err(|why| why.to_string())?;
-            let old = files::list(&directory, &series.prefix).map_err(|why| why.to_string())?;
-            for name in series.outdated(&old, keep) {
-                std::fs::remove_file(directory.join(name)).map_err(|why| why.to_string())?;
+        series: &Series,
+        now_ms: u64,
+        folder: Option<String>,
+        chain: Option<&ActiveChain<'_>>,
+    ) -> Result<Option<String>, String> {
+        let names = self
+            .destination
+            .paths(&series.prefix, ""..LAST_NAME)
+            .await?;
+        let keep = match chain {
+            Some(_) => {
+                series.count_to_cover(&names, now_ms.saturating_sub(self.schedule.window_ms()))
             }
-            Ok::<_, String>((saved, None))
+            None => usize::try_from(self.schedule.retain).unwrap_or(usize::MAX),
         };
-        blocking(work).await.map_err(text)?
+        let outdated = series.outdated(&names, keep);
+        let locked = self.delete(&outdated, None).await?;
+        let mut warning = locked.map(|(left, why)| {
+            format!("Object Lock keeps {left} more than the {keep} snapshots to retain: {why}")
+        });
+        if let Some(folder) = folder {
+            let old = self
+                .destination
+                .paths(&folder, ""..series.oldest_time(&names, &outdated))
+                .await?;
+            let old: Vec<_> = old
+                .iter()
+                .filter(|path| SegmentName::parse(super::files::finished(path)).is_some())
+                .collect();
+            let locked = self.delete(&old, chain).await?;
+            warning = warning.or(locked
+                .map(|(left, why)| format!("Object Lock keeps {left} outdated segments: {why}")));
+        }
+        Ok(warning)
     }
-}
 
-/// Deletes the snapshots beyond `keep`, oldest first, and reports those that Object Lock protects. S3 would accept their
-/// deletion, but only hide them from listings and restores.
-async fn delete_outdated(
-    bucket: &Bucket,
-    series: &Series,
-    keep: usize,
-) -> Result<Option<String>, holdfast_connectors::aws::Error> {
-    let objects = bucket.list(&series.prefix).await?;
-    let names: Vec<String> = objects.into_iter().map(|object| object.name).collect();
-    let outdated = series.outdated(&names, keep);
-    let mut left = outdated.len();
-    let mut reason = None;
-    for name in outdated {
-        match bucket.lock(name).await? {
-            None => {
-                bucket.delete(name).await?;
-                left -= 1;
-            }
-            Some(Lock::LegalHold) => reason = Some(format!("{name} has a legal hold")),
-            // Newer snapshots are locked longer, and there can be thousands.
-            Some(Lock::Until(time)) => {
-                reason = Some(format!("{name} is locked until {time}"));
+    /// Returns how many are left because of Object Lock, and an example. The base of the next chain must not wait for this.
+    async fn delete(
+        &self,
+        oldest_first: &[&String],
+        chain: Option<&ActiveChain<'_>>,
+    ) -> Result<Option<(usize, String)>, String> {
+        let (mut left, mut reason) = (oldest_first.len(), None);
+        for name in oldest_first {
+            if chain.is_some_and(ActiveChain::has_ended) {
                 break;
             }
+            match self.destination.remove(name).await? {
+                None => left -= 1,
+                Some(Lock::LegalHold) => reason = Some(format!("{name} has a legal hold")),
+                // Newer files are locked longer, and there can be thousands.
+                Some(Lock::Until(time)) => {
+                    return Ok(Some((left, format!("{name} is locked until {time}"))));
+                }
+            }
         }
+        Ok(reason.map(|reason| (left, reason)))
     }
-    Ok(reason.map(|reason| {
-        format!("Object Lock keeps {left} more than the {keep} snapshots to retain: {reason}")
-    }))
 }
 
 async fn change_status(
@@ -177,70 +230,4 @@ async fn change_status(
         Ok(schedule::store_status(txn, name, &status)?)
     })
     .await
-}
-
-/// Sends a snapshot to a bucket and reads it back. The file appears only when all of it was sent.
-async fn send(bucket: &Bucket, path: &str, snapshot: SnapshotWriter) -> Result<Snapshot, String> {
-    let text = |why: holdfast_connectors::aws::Error| why.to_string();
-    let mut upload = bucket.create(path).await.map_err(text)?;
-    let mut source = Some((snapshot, Vec::new()));
-    while let Some((snapshot, rest)) = source.take() {
-        let sent = match blocking(move || next_part(snapshot, rest)).await {
-            Ok(Ok((part, next))) => {
-                source = next;
-                upload.add(part).await.map_err(text)
-            }
-            Ok(Err(error)) => Err(error),
-            Err(refusal) => Err(refusal.to_string()),
-        };
-        if let Err(error) = sent {
-            // The bucket's own rules delete the parts if this fails.
-            drop(upload.cancel().await);
-            return Err(error);
-        }
-    }
-    upload.finish().await.map_err(text)?;
-    let checked = read_back(bucket, path).await;
-    if checked.is_err() {
-        // It must not be taken for a good one.
-        drop(bucket.delete(path).await);
-    }
-    checked
-}
-
-type Rest = Option<(SnapshotWriter, Vec<u8>)>;
-
-/// The next part of an upload, and what comes after it.
-fn next_part(mut snapshot: SnapshotWriter, mut part: Vec<u8>) -> Result<(Vec<u8>, Rest), String> {
-    while part.len() < PART_BYTES {
-        match snapshot.next() {
-            None => return Ok((part, None)),
-            Some(Ok(bytes)) => part.extend_from_slice(&bytes),
-            Some(Err(fault)) => return Err(fault.to_string()),
-        }
-    }
-    let rest = part.split_off(PART_BYTES);
-    Ok((part, Some((snapshot, rest))))
-}
-
-async fn read_back(bucket: &Bucket, path: &str) -> Result<Snapshot, String> {
-    let (sender, parts) = mpsc::channel(1);
-    let source = files::Arriving::new(Bytes::new(), parts);
-    let checked = tokio::task::spawn_blocking(move || Snapshot::check(source));
-    let mut from = 0;
-    loop {
-        let part = bucket.read(path, from, PART_BYTES).await;
-        let part = part.map_err(|why| why.to_string())?;
-        from += part.len() as u64;
-        let is_last = part.is_empty();
-        // The check ends early if the snapshot is damaged.
-        if sender.send(Bytes::from(part)).await.is_err() || is_last {
-            break;
-        }
-    }
-    drop(sender);
-    let checked = checked
-        .await
-        .map_err(|_| "the task ended early".to_owned())?;
-    checked.map_err(|why| why.to_string())
 }

@@ -11,7 +11,7 @@ use serde_json::{Value as Json, json};
 
 pub(crate) async fn list(
     snapshots: &Snapshots,
-    barrier: &Barrier,
+    barrier: &std::sync::Arc<Barrier>,
     client: &Client,
 ) -> Result<Reply, Refusal> {
     let file = snapshots.receive_open(barrier, client).await?;

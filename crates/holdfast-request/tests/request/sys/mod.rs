@@ -4,6 +4,7 @@ pub(crate) mod background;
 mod ceremonies;
 mod clock;
 mod cluster_settings;
+mod continuous_backup;
 mod deleted_mounts;
 mod inventory;
 mod key_holders;

@@ -1,0 +1,269 @@
+//! Where a schedule saves: a bucket, or the snapshot directory of this node.
+
+use super::{blocking, files};
+use bytes::Bytes;
+use futures::{FutureExt as _, TryFutureExt as _};
+use holdfast_barrier::snapshot::continuous::SEGMENT_BYTES_MAX;
+use holdfast_barrier::snapshot::{Snapshot, SnapshotWriter};
+use holdfast_connectors::aws::s3::{Bucket, Lock, PART_BYTES};
+use holdfast_machine::BoxFuture;
+use holdfast_types::NodeId;
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::ops::Range;
+use std::path::PathBuf;
+use std::time::Duration;
+use tokio::sync::mpsc;
+
+/// The upload of a segment is repeated after this time, plus a second for each [`SLOW_BYTES_PER_S`].
+const PUT_TIME: Duration = Duration::from_secs(5);
+const SLOW_BYTES_PER_S: u64 = 64 * 1024;
+/// Sorts after every name of a backup.
+pub(super) const LAST_NAME: &str = "~";
+
+/// An error is a text for operators.
+pub type DestinationResult<'a, T> = BoxFuture<'a, Result<T, String>>;
+
+/// Storage in which a file appears completely or not at all. The simulator has its own.
+pub trait BackupDestination: Send + Sync {
+    /// Where a file is, for operators.
+    fn url(&self, path: &str) -> String;
+    /// Writes a snapshot, and reads it back.
+    fn save<'a>(
+        &'a self,
+        path: &'a str,
+        snapshot: SnapshotWriter,
+    ) -> DestinationResult<'a, Snapshot>;
+    fn put_segment<'a>(&'a self, path: &'a str, file: &'a [u8]) -> DestinationResult<'a, ()>;
+    fn get_segment<'a>(&'a self, path: &'a str) -> DestinationResult<'a, Vec<u8>>;
+    /// The sorted paths that consist of the prefix and a text in the range.
+    fn paths<'a>(
+        &'a self,
+        prefix: &'a str,
+        range: Range<&'a str>,
+    ) -> DestinationResult<'a, Vec<String>>;
+    /// Deletes a file, unless it is locked.
+    fn remove<'a>(&'a self, path: &'a str) -> DestinationResult<'a, Option<Lock>>;
+}
+
+fn text(why: impl ToString) -> String {
+    why.to_string()
+}
+
+fn within(
+    paths: impl IntoIterator<Item = String>,
+    prefix: &str,
+    range: &Range<&str>,
+) -> Vec<String> {
+    let mut paths = Vec::from_iter(paths);
+    paths.retain(|path| {
+        path.strip_prefix(prefix)
+            .is_some_and(|rest| range.contains(&rest))
+    });
+    paths.sort_unstable();
+    paths
+}
+
+impl BackupDestination for Bucket {
+    fn url(&self, path: &str) -> String {
+        format!("s3://{}/{path}", self.name)
+    }
+
+    fn save<'a>(
+        &'a self,
+        path: &'a str,
+        snapshot: SnapshotWriter,
+    ) -> DestinationResult<'a, Snapshot> {
+        send(self, path, snapshot).boxed()
+    }
+
+    fn put_segment<'a>(&'a self, path: &'a str, file: &'a [u8]) -> DestinationResult<'a, ()> {
+        let limit = PUT_TIME + Duration::from_secs(file.len() as u64 / SLOW_BYTES_PER_S);
+        tokio::time::timeout(limit, self.put(path, file.to_vec()).map_err(text))
+            .unwrap_or_else(move |_| Err(format!("the bucket did not answer in {limit:?}")))
+            .boxed()
+    }
+
+    fn get_segment<'a>(&'a self, path: &'a str) -> DestinationResult<'a, Vec<u8>> {
+        self.read(path, 0, SEGMENT_BYTES_MAX).map_err(text).boxed()
+    }
+
+    fn paths<'a>(
+        &'a self,
+        prefix: &'a str,
+        range: Range<&'a str>,
+    ) -> DestinationResult<'a, Vec<String>> {
+        Box::pin(async move {
+            let [start, end] = [range.start, range.end].map(|rest| format!("{prefix}{rest}"));
+            let after = if range.start.is_empty() { "" } else { &start };
+            let objects = self
+                .list_after(prefix, after, |all| {
+                    all.last().is_none_or(|last| last.name < end)
+                })
+                .await
+                .map_err(text)?;
+            Ok(within(
+                objects.into_iter().map(|object| object.name),
+                prefix,
+                &range,
+            ))
+        })
+    }
+
+    fn remove<'a>(&'a self, path: &'a str) -> DestinationResult<'a, Option<Lock>> {
+        Box::pin(async move {
+            // S3 would accept the deletion of a locked object, but only hide it from listings and restores.
+            let lock = self.lock(path).await.map_err(text)?;
+            if lock.is_none() {
+                self.delete(path).await.map_err(text)?;
+            }
+            Ok(lock)
+        })
+    }
+}
+
+/// Its operations have no timeout, because each attempt on a hung mount would take another thread.
+pub(super) struct NodeDirectory {
+    pub(super) node: NodeId,
+    pub(super) path: Option<PathBuf>,
+    /// Whether snapshots, like segments, stop before the disk runs low.
+    pub(super) leaves_room: bool,
+}
+
+impl NodeDirectory {
+    fn run<'a, T: Send + 'static, E: ToString>(
+        &'a self,
+        name: &str,
+        work: impl FnOnce(PathBuf, String) -> Result<T, E> + Send + 'static,
+    ) -> DestinationResult<'a, T> {
+        let name = name.to_owned();
+        Box::pin(async move {
+            let directory = self
+                .path
+                .clone()
+                .ok_or("this node has no directory for snapshots")?;
+            blocking(move || work(directory, name).map_err(text))
+                .await
+                .map_err(text)?
+        })
+    }
+}
+
+impl BackupDestination for NodeDirectory {
+    fn url(&self, path: &str) -> String {
+        format!(
+            "file://node-{}{}",
+            self.node,
+            self.path.clone().unwrap_or_default().join(path).display()
+        )
+    }
+
+    fn save<'a>(
+        &'a self,
+        path: &'a str,
+        snapshot: SnapshotWriter,
+    ) -> DestinationResult<'a, Snapshot> {
+        let leaves_room = self.leaves_room;
+        self.run(path, move |directory, name| {
+            files::write(&directory.join(name), snapshot, leaves_room)
+        })
+    }
+
+    fn put_segment<'a>(&'a self, path: &'a str, file: &'a [u8]) -> DestinationResult<'a, ()> {
+        let file = file.to_vec();
+        self.run(path, move |directory, name| {
+            files::write_segment(&directory.join(name), &file)
+        })
+    }
+
+    fn get_segment<'a>(&'a self, path: &'a str) -> DestinationResult<'a, Vec<u8>> {
+        self.run(path, |directory, name| {
+            let mut file = Vec::new();
+            File::open(directory.join(name))?
+                .take(SEGMENT_BYTES_MAX as u64)
+                .read_to_end(&mut file)?;
+            io::Result::Ok(file)
+        })
+    }
+
+    fn paths<'a>(
+        &'a self,
+        prefix: &'a str,
+        range: Range<&'a str>,
+    ) -> DestinationResult<'a, Vec<String>> {
+        self.run(prefix, |directory, prefix| files::list(&directory, &prefix))
+            .map_ok(move |paths| within(paths, prefix, &range))
+            .boxed()
+    }
+
+    fn remove<'a>(&'a self, path: &'a str) -> DestinationResult<'a, Option<Lock>> {
+        self.run(path, |directory, name| {
+            files::remove(&directory.join(name)).map(|()| None)
+        })
+    }
+}
+
+/// Sends a snapshot to a bucket and reads it back. The file appears only when all of it was sent.
+async fn send(bucket: &Bucket, path: &str, snapshot: SnapshotWriter) -> Result<Snapshot, String> {
+    let mut upload = bucket.create(path).await.map_err(text)?;
+    let mut source = Some((snapshot, Vec::new()));
+    while let Some((snapshot, rest)) = source.take() {
+        let sent = match blocking(move || next_part(snapshot, rest)).await {
+            Ok(Ok((part, next))) => {
+                source = next;
+                upload.add(part).await.map_err(text)
+            }
+            Ok(Err(error)) => Err(error),
+            Err(refusal) => Err(refusal.to_string()),
+        };
+        if let Err(error) = sent {
+            // The bucket's own rules delete the parts if this fails.
+            drop(upload.cancel().await);
+            return Err(error);
+        }
+    }
+    upload.finish().await.map_err(text)?;
+    let checked = read_back(bucket, path).await;
+    if checked.is_err() {
+        // It must not be taken for a good one.
+        drop(bucket.delete(path).await);
+    }
+    checked
+}
+
+type Rest = Option<(SnapshotWriter, Vec<u8>)>;
+
+/// The next part of an upload, and what comes after it.
+fn next_part(mut snapshot: SnapshotWriter, mut part: Vec<u8>) -> Result<(Vec<u8>, Rest), String> {
+    while part.len() < PART_BYTES {
+        match snapshot.next() {
+            None => return Ok((part, None)),
+            Some(Ok(bytes)) => part.extend_from_slice(&bytes),
+            Some(Err(fault)) => return Err(fault.to_string()),
+        }
+    }
+    let rest = part.split_off(PART_BYTES);
+    Ok((part, Some((snapshot, rest))))
+}
+
+async fn read_back(bucket: &Bucket, path: &str) -> Result<Snapshot, String> {
+    let (sender, parts) = mpsc::channel(1);
+    let source = files::Arriving::new(Bytes::new(), parts);
+    let checked = tokio::task::spawn_blocking(move || Snapshot::check(source));
+    let mut from = 0;
+    loop {
+        let part = bucket.read(path, from, PART_BYTES).await;
+        let part = part.map_err(|why| why.to_string())?;
+        from += part.len() as u64;
+        let is_last = part.is_empty();
+        // The check ends early if the snapshot is damaged.
+        if sender.send(Bytes::from(part)).await.is_err() || is_last {
+            break;
+        }
+    }
+    drop(sender);
+    let checked = checked
+        .await
+        .map_err(|_| "the task ended early".to_owned())?;
+    checked.map_err(|why| why.to_string())
+}

@@ -1,0 +1,111 @@
+//! The limits of a continuous backup, in virtual time.
+
+use crate::fixture::{TestCluster, expect_refusal};
+use serde_json::json;
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+use tokio::time::{Instant, interval, sleep};
+
+const CONFIG: &str = "sys/storage/raft/snapshot-auto/config/main";
+const STATUS: &str = "sys/storage/raft/snapshot-auto/status/main";
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Waits for a base after the one with this URL. A step of the wait also archives the status itself.
+async fn next_base(cluster: &TestCluster, after: &serde_json::Value) {
+    let deadline = Instant::now() + 60 * SECOND;
+    while cluster.node.data(&cluster.root, STATUS).await["last_snapshot_url"] == *after {
+        assert!(Instant::now() < deadline, "no base was saved");
+        sleep(10 * SECOND).await;
+    }
+}
+
+/// Runs a test beside a leader that archives. It gets the folder of the segments.
+async fn with_backup(test: impl AsyncFnOnce(&TestCluster, &Path)) {
+    let (cluster, dir) = (TestCluster::open().await, tempfile::tempdir().unwrap());
+    let leader = cluster.node_in(&dir).await;
+    cluster
+        .post(CONFIG, json!({ "interval": "6h", "continuous": true }))
+        .await;
+    let tested = async {
+        next_base(&cluster, &json!("")).await;
+        let mut paths = dir
+            .path()
+            .join("snapshots")
+            .read_dir()
+            .unwrap()
+            .map(|entry| entry.unwrap().path());
+        test(&cluster, &paths.find(|path| path.is_dir()).unwrap()).await;
+    };
+    tokio::select! {
+        () = Box::pin(leader.0.run_snapshots(|| true)) => unreachable!(),
+        () = Box::pin(tested) => {}
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_cluster_writes_one_object_a_minute() {
+    with_backup(async |cluster, folder| {
+        let before = folder.read_dir().unwrap().count();
+        let mut pace = interval(10 * SECOND);
+        for _ in 0..=30 {
+            cluster.node.0.barrier().probe().await;
+            pace.tick().await;
+        }
+        assert_eq!(folder.read_dir().unwrap().count() - before, 5);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn failing_destination_gets_a_bounded_queue_and_then_a_new_base() {
+    with_backup(async |cluster, folder| {
+        let (moved, status) = (folder.with_extension("moved"), || {
+            cluster.node.data(&cluster.root, STATUS)
+        });
+        fs::rename(folder, &moved).unwrap();
+        fs::write(folder, "").unwrap();
+        let mut pace = interval(SECOND);
+        for _ in 0..80 {
+            let barrier = cluster.node.0.barrier();
+            let mut txn = barrier.begin_local().unwrap();
+            let name = holdfast_barrier::Name::new(
+                holdfast_types::NamespaceId::ROOT,
+                holdfast_types::Class::Config,
+            )
+            .with("large");
+            let value = txn.index().to_be_bytes().repeat(125_000);
+            txn.put(&name, value.into()).unwrap();
+            barrier.commit(txn, SECOND).await.unwrap();
+            pace.tick().await;
+        }
+        cluster.replica.purge_log();
+        let failing = status().await;
+        assert_ne!(failing["archive_error"], "");
+        fs::remove_file(folder).unwrap();
+        fs::rename(&moved, folder).unwrap();
+        next_base(cluster, &failing["last_snapshot_url"]).await;
+        let bytes: u64 = folder
+            .read_dir()
+            .unwrap()
+            .map(|entry| entry.unwrap().metadata().unwrap().len())
+            .sum();
+        assert!((64..68).contains(&(bytes >> 20)), "{bytes}");
+        let healed = status().await;
+        assert_eq!(
+            [&healed["archive_gaps"], &healed["archive_error"]],
+            [&json!(1), &json!("")]
+        );
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn archive_that_is_too_long_is_refused() {
+    let cluster = TestCluster::open().await;
+    for (interval, retain, field) in [("169h", 1, "interval"), ("24h", 91, "retain")] {
+        let settings = json!({ "interval": interval, "retain": retain, "continuous": true });
+        let refused = expect_refusal(cluster.node.write(&cluster.root, CONFIG, settings).await);
+        assert!(refused.to_string().contains(field), "{refused}");
+    }
+}
