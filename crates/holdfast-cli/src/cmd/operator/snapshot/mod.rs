@@ -1,8 +1,10 @@
 //! `holdfast operator snapshot`.
 
+mod list;
+mod location;
 mod partial;
+mod point;
 mod restore;
-mod s3;
 mod schedule;
 mod secrets;
 
@@ -11,16 +13,17 @@ use crate::cmd::ceremony::describe::grouped;
 use crate::failure::{Failure, cannot};
 use crate::input;
 use crate::new_file::{self, WriteMode};
-use crate::output::{plain_text, print_stderr};
+use crate::output::{one_line, plain_text, print_stderr};
 use crate::response::elements;
 use crate::session::Session;
 use clap::{Args, Subcommand};
+use holdfast_barrier::snapshot::continuous::{RestorePoint, fold_bundle, is_bundle};
 use holdfast_barrier::snapshot::{Snapshot, SnapshotEnd, SnapshotError, SnapshotHeader};
 use holdfast_client::{CallError, FileBody, Request};
 use holdfast_types::rfc3339;
 use serde_json::{Map, Value as Json, json};
 use std::fs::File;
-use std::io::{BufReader, IsTerminal, Write};
+use std::io::{BufRead, BufReader, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -28,7 +31,7 @@ use std::time::{Duration, Instant};
 pub(crate) enum SnapshotCommand {
     /// Save a snapshot to a new file or a pipe, without interrupting the cluster.
     Save(OneFile),
-    List(s3::List),
+    List(list::List),
     Inspect(Inspect),
     /// Verify the integrity of a whole snapshot and show which key shares open it, without a cluster.
     Verify(Source),
@@ -48,17 +51,59 @@ pub(crate) struct OneFile {
 #[derive(Args)]
 pub(crate) struct Source {
     /// Snapshot file, or s3://BUCKET/KEY, which this machine reads with its own AWS credentials.
+    /// With --at, the directory or s3://BUCKET/FOLDER/ of a continuous backup.
     file: PathBuf,
+    /// The point of a continuous backup: `latest`, a log index, or a time with a zone, such as
+    /// 2027-01-05T14:02:00Z.
+    #[arg(long, value_name = "POINT", value_parser = point::parse)]
+    at: Option<RestorePoint>,
+    /// The timeline, if several have that point. `snapshot list` shows them.
+    #[arg(long, value_name = "ID", requires = "at")]
+    timeline: Option<String>,
     #[command(flatten)]
-    storage: s3::Storage,
+    storage: location::Storage,
 }
 
 impl Source {
     async fn open(&self) -> Result<File, Failure> {
-        match self.file.to_str().filter(|url| url.starts_with(s3::SCHEME)) {
-            Some(url) => self.storage.fetch(url).await,
-            None => File::open(&self.file).map_err(cannot("open", &self.file)),
+        match self.file.to_string_lossy() {
+            url if url.starts_with(location::SCHEME) => self.storage.fetch(&url).await,
+            folder if self.file.is_dir() => Err(location::no_snapshot(&folder)),
+            _ => File::open(&self.file).map_err(cannot("open", &self.file)),
         }
+    }
+
+    /// The file to send, and the snapshot that a node makes of it.
+    async fn checked(&self) -> Result<(File, Snapshot), Failure> {
+        let Some(at) = self.at else {
+            let file = self.open().await?;
+            return check(&self.file, &file).map(|snapshot| (file, snapshot));
+        };
+        if self.file.is_file() {
+            return Err(Failure::local(
+                "--at needs the folder of a continuous backup, not a file",
+            ));
+        }
+        let location = self
+            .storage
+            .locate(&self.file.to_string_lossy(), &Json::Null)?;
+        let plan = point::plan(&location, at, self.timeline.as_deref()).await?;
+        let (file, base) = (
+            Box::pin(point::fetch(&location, &plan)).await?,
+            location.url(&plan.base),
+        );
+        print_stderr(&one_line(&format!(
+            "Checking {base} and its segments ({})...",
+            plan.objects.len() - 1
+        )));
+        let snapshot = check(Path::new(&base), &file).map_err(|failure| failure.with_hint("If that base is damaged, move it out of the archive to restore from an earlier one."))?;
+        print_stderr(&format!(
+            "The last change is of {}. To get the same state again: --at {} --timeline {}",
+            rfc3339(snapshot.header.date()),
+            snapshot.header.index,
+            plan.objects[0].timeline
+        ));
+        Ok((file, snapshot))
     }
 }
 
@@ -74,9 +119,17 @@ pub(crate) struct Inspect {
 
 impl Inspect {
     async fn run(self, session: &Session) -> Result<(), Failure> {
-        let file = self.source.open().await?;
-        let (header, end) =
-            Snapshot::peek(&file).map_err(|why| invalid(&self.source.file, &why))?;
+        let (file, (header, end)) = if self.source.at.is_some() {
+            self.source
+                .checked()
+                .await
+                .map(|(file, snapshot)| (file, (snapshot.header, snapshot.end)))?
+        } else {
+            let file = self.source.open().await?;
+            Snapshot::peek(&file)
+                .map(|peeked| (file, peeked))
+                .map_err(|why| invalid(&self.source.file, &why))?
+        };
         let mut shown = described(&header, &end, length_of(&file));
         if !self.contents {
             return show(session, &shown);
@@ -150,11 +203,13 @@ impl SnapshotCommand {
             Self::List(list) => list.run(session).await,
             Self::Inspect(inspect) => inspect.run(session).await,
             Self::Verify(verify) => {
-                let file = verify.open().await?;
-                show(
-                    session,
-                    &verified(&check(&verify.file, &file)?, length_of(&file)),
-                )
+                let (file, snapshot) = verify.checked().await?;
+                if verify.at.is_some() {
+                    print_stderr(
+                        "The MACs of the segments are not checked, because that needs keys. The restore drill checks them, and so does `restore --dry-run` on the unsealed cluster that wrote them.",
+                    );
+                }
+                show(session, &verified(&snapshot, length_of(&file)))
             }
             Self::Restore(restore) => restore.run(session).await,
             Self::Schedule(command) => command.run(session).await,
@@ -165,7 +220,7 @@ impl SnapshotCommand {
 
 impl OneFile {
     async fn save(&self, session: &Session) -> Result<(), Failure> {
-        if self.file.to_string_lossy().starts_with(s3::SCHEME) {
+        if self.file.to_string_lossy().starts_with(location::SCHEME) {
             let hint = "A schedule saves to S3: holdfast operator snapshot schedule set";
             return Err(Failure::local("this command saves only to a file").with_hint(hint));
         }
@@ -256,7 +311,12 @@ fn length_of(file: &File) -> u64 {
 }
 
 fn check(path: &Path, file: &File) -> Result<Snapshot, Failure> {
-    Snapshot::check(BufReader::new(file)).map_err(|why| invalid(path, &why))
+    let mut source = BufReader::new(file);
+    let checked = match is_bundle(source.fill_buf().map_err(cannot("read", path))?) {
+        true => fold_bundle(source, std::io::sink(), &tempfile::tempfile, None),
+        false => Snapshot::check(source),
+    };
+    checked.map_err(|why| invalid(path, &why))
 }
 
 fn invalid(path: &Path, why: &SnapshotError) -> Failure {

@@ -1,7 +1,7 @@
 //! `holdfast operator snapshot restore`: its options, and the full restore with its preview.
 
 use super::partial::PartialRestore;
-use super::{Source, body_of, check, length_of, secrets, show, upload, verified};
+use super::{Source, body_of, length_of, secrets, show, upload, verified};
 use crate::failure::Failure;
 use crate::output::{one_line, plain_text, print_stderr};
 use crate::response::typed;
@@ -19,7 +19,7 @@ const PAUSED: &str = "The snapshot is from another cluster, so outbound work is 
 When the other cluster is out of service, resume it with: holdfast operator resume
 (compatibility.resume_after_restore in the node configuration restores without this pause.)";
 
-/// Restore the cluster from a snapshot, or online a mount, a policy or KV secrets.
+/// Restore the cluster from a snapshot or to a point in time, or online a mount, a policy or KV secrets.
 ///
 /// A full restore first shows what it discards and revives, and saves the current state on the
 /// restoring node. The cluster is then sealed, and the snapshot's key shares unseal it. All tokens
@@ -90,8 +90,7 @@ async fn compare(
 
 impl Restore {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let file = &self.source.open().await?;
-        let snapshot = check(&self.source.file, file)?;
+        let (ref file, snapshot) = self.source.checked().await?;
         let partial =
             || PartialRestore::new(session, file, self.to.as_deref(), self.dry_run, self.yes);
         match (&self.path, &self.mount, &self.policy) {
@@ -141,6 +140,11 @@ impl Restore {
                 ),
                 unknown(),
             ]),
+        }
+        if self.source.at.is_some() && matches!(compared, Ok(Err(_))) {
+            lines.push(
+                "The MACs of the segments are not checked yet; the unseal checks them.".to_owned(),
+            );
         }
         let text = lines
             .iter()

@@ -3,14 +3,18 @@
 use crate::failure::Failure;
 use crate::input;
 use crate::output::{one_line, plain_text, print_stderr};
-use crate::response::short_time;
+use crate::response::{data_of, short_time, without_nulls};
 use crate::session::Session;
 use clap::{Args, Subcommand};
 use holdfast_client::Request;
+use holdfast_wire::ArchiveProbe;
+use serde::Deserialize as _;
 use serde_json::{Map, Value as Json, json};
 
 const CONFIG: &str = "sys/storage/raft/snapshot-auto/config";
 const STATUS: &str = "sys/storage/raft/snapshot-auto/status";
+const PROBE: &str = "sys/storage/raft/snapshot-auto/probe";
+const DEFAULT_KEEP: u32 = 24;
 const RUN: &str = "sys/storage/raft/snapshot-auto/run";
 
 #[derive(Subcommand)]
@@ -36,26 +40,33 @@ pub(crate) enum Schedule {
 }
 
 /// Create or update a schedule. The first snapshot is saved immediately.
+///
+/// An update of a continuous schedule, or with --continuous, changes only what you pass. Any other
+/// update resets --keep and the destination to their defaults.
 #[derive(Args)]
 pub(crate) struct Set {
     /// Name of the schedule.
     name: String,
     /// Interval between snapshots, such as 1h.
-    #[arg(long, value_name = "TIME")]
-    every: String,
-    /// Number of snapshots to retain.
-    #[arg(long, value_name = "COUNT", default_value_t = 24)]
-    keep: u32,
+    #[arg(long, value_name = "TIME", required_unless_present = "continuous")]
+    every: Option<String>,
+    /// Also archive every change within seconds, for `restore --at`. An existing schedule stays
+    /// continuous until you pass --continuous=false.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    continuous: Option<bool>,
+    /// Number of snapshots to retain; 24 by default. A continuous backup retains this many intervals.
+    #[arg(long, value_name = "COUNT")]
+    keep: Option<u32>,
     /// Destination: s3://BUCKET/FOLDER, or a folder in the leader's snapshot directory, which is on
     /// its local disk unless configured otherwise.
-    #[arg(long, value_name = "TARGET", default_value = "")]
-    to: String,
+    #[arg(long, value_name = "TARGET")]
+    to: Option<String>,
     /// Region of the bucket.
-    #[arg(long, value_name = "REGION", default_value = "")]
-    region: String,
+    #[arg(long, value_name = "REGION")]
+    region: Option<String>,
     /// Endpoint of an S3-compatible object store other than AWS.
-    #[arg(long, value_name = "URL", default_value = "")]
-    endpoint: String,
+    #[arg(long, value_name = "URL")]
+    endpoint: Option<String>,
     /// Access key ID. The secret access key is prompted for, or read from standard input.
     /// A schedule without a key uses the leader's AWS identity.
     #[arg(long, value_name = "ID")]
@@ -93,13 +104,44 @@ impl Schedule {
 }
 
 impl Set {
-    async fn run(self, session: &Session) -> Result<(), Failure> {
-        let mut body = json!({ "interval": self.every, "retain": self.keep });
-        if let Some(target) = self.to.strip_prefix("s3://") {
+    /// Whether omitted flags keep their values. A default would move or shorten the archive.
+    async fn is_partial(&self, session: &Session, path: &str) -> Result<bool, Failure> {
+        if session.prints_curl() {
+            return Ok(self.every.is_none());
+        }
+        match session.client.call(Request::get(path)).await {
+            Ok(known) => Ok(self.continuous.is_some()
+                || data_of(&known).get("continuous") == Some(&Json::Bool(true))),
+            Err(error)
+                if error.status() == Some(404)
+                    || error.status() == Some(403) && self.continuous.is_none() =>
+            {
+                Ok(false)
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn run(mut self, session: &Session) -> Result<(), Failure> {
+        let path = format!("{CONFIG}/{}", self.name);
+        if !self.is_partial(session, &path).await? {
+            self.keep.get_or_insert(DEFAULT_KEEP);
+            for text in [&mut self.to, &mut self.region, &mut self.endpoint] {
+                text.get_or_insert_default();
+            }
+        }
+        let mut body =
+            json!({ "interval": self.every, "retain": self.keep, "continuous": self.continuous });
+        if let Some(target) = self.to.as_ref().and_then(|to| to.strip_prefix("s3://")) {
             let (bucket, folder) = target.split_once('/').unwrap_or((target, ""));
             body["storage_type"] = "aws-s3".into();
             body["aws_s3_bucket"] = bucket.into();
             body["path_prefix"] = folder.into();
+        } else if let Some(folder) = self.to {
+            body["storage_type"] = "local".into();
+            body["path_prefix"] = folder.into();
+        }
+        if body["storage_type"] != "local" {
             body["aws_s3_region"] = self.region.into();
             body["aws_s3_endpoint"] = self.endpoint.into();
             if let Some(id) = self.access_key {
@@ -108,12 +150,16 @@ impl Set {
                 body["aws_access_key_id"] = id.into();
                 body["aws_secret_access_key"] = secret.as_str().into();
             }
-        } else {
-            body["storage_type"] = "local".into();
-            body["path_prefix"] = self.to.into();
         }
-        let request = Request::post(&format!("{CONFIG}/{}", self.name), body);
-        session.call(request).await?;
+        let request = Request::post(&path, without_nulls(&body).into());
+        let response = session.call(request).await?.body.unwrap_or_default();
+        if self.continuous == Some(true) && response["warnings"].to_string().contains("continuous")
+        {
+            return Err(Failure::local(
+                "the schedule is set, but this server has no continuous backup",
+            )
+            .with_hint("Upgrade all nodes, and run the command again."));
+        }
         session.out.done("The leader saves the first snapshot now. `holdfast operator snapshot schedule list` shows the result.")
     }
 }
@@ -143,8 +189,33 @@ pub(super) async fn all(session: &Session) -> Result<Vec<Json>, Failure> {
     Ok(all)
 }
 
+/// Adds to each continuous schedule what its destination has.
+async fn probe_archives(session: &Session, all: &mut [Json]) {
+    for one in all.iter_mut().filter(|one| one["continuous"] == true) {
+        if plain_text(&one["last_snapshot_error"]).contains("paused") {
+            one["archive"] = json!({ "error": "paused" });
+            continue;
+        }
+        let probed = session
+            .client
+            .call(Request::get(&format!(
+                "{PROBE}/{}",
+                plain_text(&one["name"])
+            )))
+            .await;
+        one["archive"] = match probed {
+            Ok(response) => response.body.unwrap_or_default()["data"]["archive"].take(),
+            Err(error) if error.status() == Some(404) => {
+                json!({ "error": "it has no base snapshot yet" })
+            }
+            Err(error) => json!({ "error": error.to_string() }),
+        };
+    }
+}
+
 async fn list(session: &Session) -> Result<(), Failure> {
-    let all = all(session).await?;
+    let mut all = all(session).await?;
+    probe_archives(session, &mut all).await;
     if session.out.is_json() {
         return session.out.json(&Json::Array(all));
     }
@@ -165,6 +236,25 @@ async fn list(session: &Session) -> Result<(), Failure> {
     let headings = ["Name", "Every", "Last (UTC)", "File", "Next (UTC)", "Error"];
     session.out.table(&headings, &rows)?;
     for one in &all {
+        if let Ok(archive) = ArchiveProbe::deserialize(&one["archive"]) {
+            let state = match archive {
+                ArchiveProbe::Found { time, lag_ms, .. } => format!(
+                    "restorable until {time}, lag {} s, gaps from failures: {}",
+                    lag_ms.div_ceil(1000),
+                    one["archive_gaps"]
+                ),
+                ArchiveProbe::Failed { error } => error,
+            };
+            let failure = one["archive_error"]
+                .as_str()
+                .filter(|error| !error.is_empty())
+                .map(|error| format!("; writing fails: {error}"));
+            session.out.line(&one_line(&format!(
+                "Continuous backup {}: {state}{}",
+                plain_text(&one["name"]),
+                failure.unwrap_or_default()
+            )))?;
+        }
         let warning = one["last_retention_warning"].as_str().unwrap_or_default();
         if !warning.is_empty() {
             print_stderr(&one_line(&format!(
