@@ -6,6 +6,7 @@ use super::{DrillContext, instruct, is_denied, reach_next};
 use crate::evidence::{Evidence, LiveTimeline, Reached, millis, verdict};
 use anyhow::{Context, ensure};
 use holdfast_client::{Client, FileBody, Request};
+use holdfast_wire::{ArchiveProbe, SnapshotProbe};
 use serde_json::Value as Json;
 use std::fs::File;
 use std::io::Write;
@@ -28,6 +29,7 @@ pub(super) struct Backup {
     /// A URL, or without a schedule the path of a local file.
     pub(super) location: String,
     schedule: Option<String>,
+    is_continuous: bool,
     cluster: Client,
 }
 
@@ -43,6 +45,7 @@ impl Backup {
         let connection = context.connection;
         let builder = (connection.builder)().addrs(connection.addresses.clone());
         let cluster = builder.token(connection.token()?.clone()).build()?;
+        let mut is_continuous = false;
         let (schedule, location) = if let Some(file) = context.settings.get("file") {
             let opened = File::open(file).with_context(|| format!("--set file={file}"))?;
             ensure!(opened.metadata()?.is_file(), "{file} is not a file");
@@ -54,25 +57,62 @@ impl Backup {
                 let status = cluster.call(Request::get(&path)).await.context(path)?;
                 let status = &status.body.unwrap_or_default()["data"];
                 let url = status["last_snapshot_url"].as_str().map(str::to_owned);
-                saved.extend(
-                    time_of(&status["last_snapshot_time"]).zip(url.map(|url| (Some(name), url))),
-                );
+                // A continuous backup is newer than its base, so it goes first, unless a restore has paused it.
+                let is_running = status["continuous"] == true
+                    && !status["last_snapshot_error"].to_string().contains("paused");
+                let rank = time_of(&status["last_snapshot_time"]).map(|time| (is_running, time));
+                saved.extend(rank.zip(url.map(|url| (Some(name), url))));
             }
             let none = "no schedule has saved a snapshot: see `holdfast operator snapshot schedule`, or pass --set file=PATH";
-            saved.into_iter().max().context(none)?.1
+            let (rank, (name, url)) = saved.into_iter().max().context(none)?;
+            is_continuous = rank.0;
+            (
+                name,
+                if is_continuous {
+                    format!("{url} with its segments")
+                } else {
+                    url
+                },
+            )
         };
         Ok(Self {
             location,
             schedule,
+            is_continuous,
             cluster,
         })
     }
 
-    /// Returns the time of the backup's state.
-    async fn restore(&self, copy: &Client) -> anyhow::Result<OffsetDateTime> {
+    /// For a continuous backup: an index that it has, and the age of the oldest change after that.
+    async fn lag(&self) -> anyhow::Result<Option<(u64, u64)>> {
+        let Some(name) = self.schedule.as_ref().filter(|_| self.is_continuous) else {
+            return Ok(None);
+        };
+        let path = format!("{SNAPSHOT}-auto/probe/{name}");
+        let mut body = self
+            .cluster
+            .call(Request::get(&path))
+            .await
+            .context(path)?
+            .body
+            .unwrap_or_default();
+        Ok(
+            match serde_json::from_value::<SnapshotProbe>(body["data"].take())?.archive {
+                Some(ArchiveProbe::Found { index, lag_ms, .. }) => Some((index, lag_ms)),
+                _ => None,
+            },
+        )
+    }
+
+    /// Returns the time and the index of the backup's state.
+    async fn restore(&self, copy: &Client) -> anyhow::Result<(OffsetDateTime, Option<u64>)> {
         let file = if let Some(name) = &self.schedule {
             let path = format!("{SNAPSHOT}-download/{name}");
-            let mut download = self.cluster.download(&path).await.context(path)?;
+            let mut request = Request::get(&path);
+            if self.is_continuous {
+                request = request.query("archive", "true");
+            }
+            let mut download = self.cluster.download_with(&request).await.context(path)?;
             // It has no name, so nothing can leave it behind.
             let mut file = tempfile::tempfile()?;
             while let Some(part) = download.next().await? {
@@ -86,7 +126,11 @@ impl Backup {
         let expected = self.cluster.sys().seal_status().await?.cluster_id;
         let found = copy.sys().seal_status().await?.cluster_id;
         ensure!(found == expected, "it is of another cluster, {found}");
-        time_of(&restored.body.unwrap_or_default()["data"]["time"]).context("it has no time")
+        let data = &restored.body.unwrap_or_default()["data"];
+        Ok((
+            time_of(&data["time"]).context("it has no time")?,
+            data["index"].as_u64(),
+        ))
     }
 }
 
@@ -107,7 +151,13 @@ pub(super) async fn run(
     evidence.steps = STEPS.map(Reached::not_yet).into();
     timeline.event(format!("Restoring {}", backup.location));
     let began = OffsetDateTime::now_utc();
-    let saved = match backup.restore(&node.client()?).await {
+    let lag = backup.lag().await.unwrap_or_else(|why| {
+        timeline.event(format!(
+            "The RPO is the age of the last restored change, because the lag is unknown: {why:#}"
+        ));
+        None
+    });
+    let (saved, index) = match backup.restore(&node.client()?).await {
         Ok(saved) => saved,
         Err(why) if is_denied(&why) => return Err(why),
         Err(why) => {
@@ -115,7 +165,9 @@ pub(super) async fn run(
             return Ok(());
         }
     };
-    if saved > OffsetDateTime::now_utc() + CLOCK_SKEW {
+    if let Some((_, lag_ms)) = lag.filter(|(archived, _)| Some(*archived) <= index) {
+        evidence.rpo_ms = Some(lag_ms);
+    } else if saved > OffsetDateTime::now_utc() + CLOCK_SKEW {
         timeline.event(
             "The backup's age is unknown, because its time is in the future: check the clocks",
         );
