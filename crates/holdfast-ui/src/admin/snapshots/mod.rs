@@ -26,9 +26,14 @@ const EXAMPLE: &str = "sys/storage/raft/snapshot-auto/config/NAME";
 static SCHEDULE: &[Field] = &[
     field("interval", "Interval")
         .value("1h")
-        .help("The data of this time is lost with the whole cluster.")
+        .help("Without continuous backup, the data of this time is lost with the whole cluster.")
         .required(),
     field("retain", "Snapshots to keep").value("48").required(),
+    field(
+        "continuous",
+        "Continuous backup: archive every change within seconds",
+    )
+    .check(),
     field("storage_type", "Storage").value("aws-s3").choice(&[
         ("aws-s3", "An S3 bucket"),
         ("local", "The leader's own disk, which is lost with it"),
@@ -156,7 +161,9 @@ async fn row(browser: &Browser<'_>, client: Client<'_>, name: &str) -> Row {
     let (tone, state) = state(&settings, &status);
     let every = span(settings["interval"].as_u64().unwrap_or_default());
     let mut notes = vec![format!("every {every}, keeps {}", settings["retain"])];
+    notes.extend((settings["continuous"] == true).then(|| "continuous".to_owned()));
     for field in [
+        "archive_error",
         "last_snapshot_url",
         "last_snapshot_error",
         "last_retention_warning",
@@ -184,7 +191,7 @@ fn state(settings: &Json, status: &Json) -> (&'static str, &'static str) {
     let overdue_s = interval_s.saturating_mul(2).saturating_add(60 * 60);
     match time(&status["last_snapshot_time"]) {
         _ if error.starts_with("paused") => ("bad", "paused"),
-        _ if !error.is_empty() => ("bad", "failing"),
+        _ if !error.is_empty() || !plain(&status["archive_error"]).is_empty() => ("bad", "failing"),
         None => ("warn", "no snapshot yet"),
         Some(last) if -last.seconds_left() > overdue_s => ("bad", "overdue"),
         Some(_) => ("good", "saved"),
@@ -208,5 +215,9 @@ mod tests {
             let status = json!({ "last_snapshot_time": last, "last_snapshot_error": error });
             assert_eq!(state(&settings, &status).1, expected);
         }
+        assert_eq!(
+            state(&settings, &json!({ "archive_error": "denied" })).1,
+            "failing"
+        );
     }
 }
