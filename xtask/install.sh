@@ -216,6 +216,10 @@ vault)
 terraform)
   conda terraform=1.15.5 terraform-provider-vault=5.9.0
   ;;
+seaweedfs)
+  # An S3-compatible server.
+  conda seaweedfs=4.18
+  ;;
 cosign)
   conda cosign=3.0.4
   ;;

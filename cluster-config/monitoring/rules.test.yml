@@ -384,6 +384,30 @@ tests:
         eval_time: 85m
         exp_samples:
           - { labels: '{alertname="HoldfastBackupOld"}', value: 1 }
+  - name: HoldfastContinuousBackupLag
+    interval: 1m
+    input_series:
+      - { series: 'holdfast_continuous_backup_lag_seconds{cluster="c", instance="a", schedule="main"}', values: '2x40 60+60x50' }
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertname=~"HoldfastContinuous.*", alertstate="firing"})
+        eval_time: 25m
+        exp_samples: []
+      - expr: group by (alertname) (ALERTS{alertname=~"HoldfastContinuous.*", alertstate="firing"})
+        eval_time: 85m
+        exp_samples:
+          - { labels: '{alertname="HoldfastContinuousBackupLag"}', value: 1 }
+  - name: HoldfastContinuousBackupGap
+    interval: 1m
+    input_series:
+      - { series: 'holdfast_continuous_backup_gaps_total{cluster="c", instance="a", schedule="main"}', values: '1x40 2x50' }
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertname=~"HoldfastContinuous.*", alertstate="firing"})
+        eval_time: 25m
+        exp_samples: []
+      - expr: group by (alertname) (ALERTS{alertname=~"HoldfastContinuous.*", alertstate="firing"})
+        eval_time: 85m
+        exp_samples:
+          - { labels: '{alertname="HoldfastContinuousBackupGap"}', value: 1 }
   - name: HoldfastBackupFailing
     interval: 1m
     input_series:

@@ -259,6 +259,23 @@ groups:
         annotations:
           summary: "The last snapshot of {{ $labels.cluster }} is {{ $value | humanizeDuration }} old"
           runbook: "docs/operations/runbooks.md#holdfastbackupold"
+      - alert: HoldfastContinuousBackupLag
+        expr: >-
+          max by (cluster, schedule) (holdfast_continuous_backup_lag_seconds) > 10
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The continuous backup {{ $labels.schedule }} of {{ $labels.cluster }} lags by {{ $value | humanizeDuration }}"
+          runbook: "docs/operations/runbooks.md#holdfastcontinuousbackuplag"
+      - alert: HoldfastContinuousBackupGap
+        expr: >-
+          max by (cluster, schedule) (increase(holdfast_continuous_backup_gaps_total[1h])) > 0
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The continuous backup {{ $labels.schedule }} of {{ $labels.cluster }} has a new gap"
+          runbook: "docs/operations/runbooks.md#holdfastcontinuousbackupgap"
       - alert: HoldfastBackupFailing
         expr: >-
           max by (cluster) (holdfast_scheduled_snapshots_failing) > 0

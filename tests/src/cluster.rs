@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 /// Time limit for a process to respond, for an election, and for a node to be unsealed.
-const STEP_MAX: Duration = Duration::from_secs(30);
+pub(crate) const STEP_MAX: Duration = Duration::from_secs(30);
 
 /// How the nodes of a cluster are configured.
 pub struct Settings {
@@ -167,7 +167,11 @@ impl Cluster {
         Ok(())
     }
 
-    async fn start_all(&mut self) -> anyhow::Result<()> {
+    /// Starts all nodes.
+    ///
+    /// # Errors
+    /// If one does not respond.
+    pub async fn start_all(&mut self) -> anyhow::Result<()> {
         for node in &mut self.nodes {
             node.try_start()?;
         }
@@ -217,7 +221,7 @@ impl Cluster {
         Ok(())
     }
 
-    async fn try_unseal(&self, id: usize) -> anyhow::Result<()> {
+    pub(crate) async fn try_unseal(&self, id: usize) -> anyhow::Result<()> {
         let http = self.http(id);
         let what = format!("node {id} to be unsealed");
         try_until(&what, STEP_MAX, || async {

@@ -182,6 +182,17 @@ impl Http {
 }
 
 impl Response {
+    /// The log index in `X-Vault-Index`.
+    #[must_use]
+    pub fn index(&self) -> Option<u64> {
+        let text = base64::Engine::decode(
+            &base64::prelude::BASE64_STANDARD,
+            self.header("x-vault-index")?,
+        )
+        .ok()?;
+        str::from_utf8(&text).ok()?.split(':').nth(2)?.parse().ok()
+    }
+
     /// The value of a header.
     #[must_use]
     pub fn header(&self, name: &str) -> Option<&str> {

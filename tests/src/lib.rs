@@ -3,6 +3,7 @@
 //! It runs the `holdfast` binary with generated configuration files and sends HTTP requests. It does not use the server's
 //! internal crates. The tests of the whole system are in `tests/`.
 
+mod backup;
 mod browser;
 mod clients;
 mod cluster;
@@ -10,8 +11,10 @@ mod http;
 mod kubernetes;
 mod node;
 mod process;
+mod seaweed;
 mod wait;
 
+pub use backup::{AcknowledgedWrites, NumberedWriters};
 pub use browser::{Browser, CHROMEDRIVER};
 pub use clients::must_succeed;
 pub use cluster::{Cluster, Keys, Member, Settings};
@@ -21,4 +24,5 @@ pub use http::{Http, Response};
 pub use kubernetes::Kubernetes;
 pub use node::{Node, binary};
 pub use process::Process;
+pub use seaweed::Seaweed;
 pub use wait::{eventually, try_until, until};

@@ -17,7 +17,7 @@ const NO_APT: &str = "HOLDFAST_NO_APT";
 const APT_NEEDED: &str = "system packages are needed: ";
 
 /// Programs that tests find by a variable.
-const CLIENTS: [(&str, &str); 11] = [
+const CLIENTS: [(&str, &str); 12] = [
     ("clippy", "HOLDFAST_CLIPPY"),
     ("moto", "HOLDFAST_MOTO"),
     ("hvac", "HOLDFAST_PYTHON"),
@@ -25,6 +25,7 @@ const CLIENTS: [(&str, &str); 11] = [
     ("go", "HOLDFAST_GO"),
     ("oidc-provider", "HOLDFAST_OIDC_PROVIDER"),
     ("kubernetes", "HOLDFAST_KUBERNETES"),
+    ("seaweedfs", "HOLDFAST_SEAWEEDFS"),
     ("cosign", "HOLDFAST_COSIGN"),
     ("vault", "HOLDFAST_VAULT"),
     ("terraform", "HOLDFAST_TERRAFORM"),

@@ -52,7 +52,12 @@ async fn record(fixture: &Path, format: u32) {
     let is_corrected =
         async || cluster.root(1).get("sys/clock").await.body["data"]["offset_seconds"] != 0;
     holdfast_tests::eventually("the offset", is_corrected).await;
+    cluster
+        .back_up_continuously(json!({}))
+        .await
+        .expect("the archive");
     let requests = everything::write(&cluster.root(1), &postgres, format).await;
+    cluster.wait_for_archive(1).await.expect("the archive");
     let key = HolderKey::generate();
     let holders = [format!("Ann={}", key.recipient().fingerprint())];
     let (root, rekey) = (
@@ -84,6 +89,25 @@ async fn record(fixture: &Path, format: u32) {
     fs::write(fixture.join("known.json"), text).expect("a file");
 }
 
+/// Restores the end of the first chain that the fixture has archived.
+async fn restore_archive(cluster: &Cluster) {
+    let archive = cluster.nodes[0].data.join("backups").display().to_string();
+    let listed = cluster
+        .snapshot(&["list", &archive])
+        .await
+        .expect("the archive");
+    let at = listed[0]["restorable"]["until_index"].to_string();
+    let mut new = Cluster::uninitialized(1).await;
+    new.leader().await;
+    new.snapshot(&["restore", &archive, "--at", &at, "--yes"])
+        .await
+        .expect("the archive");
+    new.unseal_restored(cluster.keys.clone())
+        .await
+        .expect("the archive");
+    new.root(1).get("old/app/db").await.expect(200);
+}
+
 #[tokio::test]
 async fn data_of_every_format_reads_as_it_did() {
     let fixture = |format: &str| releases().join(format!("format-{format}"));
@@ -99,6 +123,9 @@ async fn data_of_every_format_reads_as_it_did() {
         let known: Known = serde_json::from_slice(&known).unwrap();
         let mut cluster = open(&fixture, &known).await;
         everything::verify(&cluster.root(1), &known.checks).await;
+        if format >= 16 {
+            restore_archive(&cluster).await;
+        }
         cluster.node(1).kill();
         cluster.start(1).await;
         if let Some(key) = &known.holder_key {

@@ -216,3 +216,35 @@ async fn quorum_loss_passes_only_with_the_printed_commands() {
     assert_eq!(drill.exit_code().await, Some(0));
     assert!(throwaway(dir).is_none());
 }
+
+#[tokio::test]
+async fn restore_uses_the_continuous_backup_of_another_node() {
+    let cluster = Cluster::ready(2).await;
+    cluster.back_up_continuously(json!({})).await.unwrap();
+    let (dir, follower) = (cluster.dir(), cluster.followers().await[0]);
+    let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
+    cluster
+        .root(1)
+        .post("sys/audit/file", device)
+        .await
+        .expect(204);
+    cluster.wait_for_archive(follower).await.unwrap();
+    let (api, token) = (&cluster.nodes[follower - 1].api, &cluster.keys.root_token);
+    let (run, shares) = (
+        format!("gameday run restore --confirm test --addr {api} --token {token}"),
+        cluster.keys.shares.join("\n"),
+    );
+    let mut drill = start(dir, "drill", &run, &shares);
+    printed(dir, " 0 damaged").await;
+    assert_eq!(drill.exit_code().await, Some(0));
+    let kept = cluster.root(1).get("sys/gameday/results").await.body;
+    assert!(kept["data"]["results"][0]["rpo_ms"].is_u64(), "{kept}");
+
+    let segment =
+        crate::snapshots::continuous::files(&cluster.nodes[2 - follower].data.join("backups"))
+            .pop()
+            .unwrap();
+    fs::write(&segment, "").unwrap();
+    assert_step_fails("restore", 1, dir, start(dir, "drill", &run, &shares)).await;
+    printed(dir, segment.file_name().unwrap().to_str().unwrap()).await;
+}

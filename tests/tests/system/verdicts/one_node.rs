@@ -178,3 +178,33 @@ async fn full_disk_and_unused_share_are_reported() {
     assert_fires("HoldfastStoringRefused", &before, &cluster).await;
     assert_fires("HoldfastDiskFilling", &before, &cluster).await;
 }
+
+#[tokio::test]
+async fn faults_of_a_continuous_backup_are_reported() {
+    if !are_installed(&[PROMTOOL]) {
+        return;
+    }
+    let cluster = Cluster::ready(1).await;
+    cluster.back_up_continuously(json!({})).await.unwrap();
+    let (before, archive) = (
+        scrape(&cluster).await,
+        cluster.nodes[0].data.join("backups"),
+    );
+    cluster.wait_for_archive(1).await.unwrap();
+    let segment = crate::snapshots::continuous::files(&archive).pop().unwrap();
+    std::fs::remove_file(&segment).unwrap();
+    assert_rule_fails("backups", "continuous backup of schedule main", &cluster).await;
+    post(&cluster, "numbered/a", json!({ "k": 1 })).await;
+    assert_rule_fails("backups", "is missing", &cluster).await;
+
+    std::fs::rename(&archive, cluster.dir().join("moved")).unwrap();
+    std::fs::write(&archive, "").unwrap();
+    post(&cluster, "numbered/a", json!({ "k": 2 })).await;
+    assert_rule_fails("backups", "main fails (Not a directory", &cluster).await;
+    assert_fires("HoldfastContinuousBackupLag", &before, &cluster).await;
+
+    // The destination returns without the chain.
+    std::fs::remove_file(&archive).unwrap();
+    assert_fires("HoldfastContinuousBackupGap", &before, &cluster).await;
+    cluster.wait_for_archive(1).await.unwrap();
+}

@@ -1,5 +1,7 @@
 //! Saves and restores a cluster's state with the client program.
 
+pub(crate) mod continuous;
+
 use crate::import::Moto;
 use crate::members::{Keys, Machine, await_voters, holdfast, initialize, invite};
 use holdfast_tests::{Cluster, Http, are_installed, binary, eventually, until};
