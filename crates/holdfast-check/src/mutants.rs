@@ -17,7 +17,7 @@ pub struct Mutant {
 }
 
 /// All seeded bugs.
-pub static MUTANTS: [Mutant; 39] = [
+pub static MUTANTS: [Mutant; 41] = [
     // A leader acknowledges a write as soon as it is in its own log.
     mutant("ack-before-quorum", "durability"),
     // The log reports entries as durable before they are synced.
@@ -72,6 +72,10 @@ pub static MUTANTS: [Mutant; 39] = [
     mutant("undelete-same-anchor", "undelete"),
     // The leader deletes the data of a mount that is retained.
     mutant("undelete-data-erased", "undelete"),
+    // A continuous backup archives transactions that were refused.
+    mutant("backup-refused-writes", "backup"),
+    // A new leader continues the archive from its own position.
+    mutant("backup-resumes-late", "backup"),
     // A rekey wraps the same root key for the new shares.
     mutant("rekey-keeps-keys", "unsealing"),
     // The health model takes every link between two running nodes for working.

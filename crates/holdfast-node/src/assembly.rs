@@ -27,7 +27,7 @@ impl Assembly {
         options: Options,
         environment: Arc<dyn Environment>,
         cluster_name: String,
-        pipeline: fn(Arc<Barrier>, NodeInfo) -> Core,
+        pipeline: impl FnOnce(Arc<Barrier>, NodeInfo) -> Core,
     ) -> Result<Self, StartError> {
         let host = Arc::clone(&options.host);
         let info = NodeInfo {

@@ -60,6 +60,7 @@ impl Cluster {
         conditions.attach(&network, seed, geography, &trace);
         let rng = Rng::new(seed, "cluster");
         let setup = Setup {
+            bucket: Arc::new(crate::backup::SimulatedBucket::new(seed)),
             seed,
             network,
             snapshots: Snapshots {

@@ -217,6 +217,10 @@ fn search(cluster: &Cluster, canaries: &[Vec<u8>], committed_log: &CommittedLog)
         canaries.scan("a snapshot", file);
         canaries.end_place();
     });
+    for (path, object) in &*cluster.setup.bucket.objects.lock() {
+        canaries.scan(path, object);
+        canaries.end_place();
+    }
     canaries.verdict()
 }
 

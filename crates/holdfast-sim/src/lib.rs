@@ -19,6 +19,7 @@
 //! 2. One run uses one thread. Runs on several threads are independent.
 
 mod accounts;
+mod backup;
 mod can_stop;
 mod clock_steps;
 mod cluster;

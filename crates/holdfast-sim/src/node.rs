@@ -1,6 +1,7 @@
 //! A simulated node: a disk and a clock that outlive its processes, and the current process, if any.
 
 use crate::accounts::ACCOUNTS;
+use crate::backup::SimulatedBucket;
 use crate::host::{NodeClock, Process};
 use crate::layout::Layout;
 use bytes::Bytes;
@@ -30,6 +31,7 @@ pub(crate) struct Setup {
     pub(crate) snapshots: Snapshots,
     pub(crate) checkpoint_every: Duration,
     pub(crate) layout: Layout,
+    pub(crate) bucket: Arc<SimulatedBucket>,
 }
 
 /// A node.
@@ -255,7 +257,10 @@ pub(crate) async fn start(
         options,
         process.clone(),
         CLUSTER.to_owned(),
-        |barrier, info| Core::with_kinds(barrier, info, &[&ACCOUNTS]),
+        |barrier, info| {
+            Core::with_kinds(barrier, info, &[&ACCOUNTS])
+                .with_backup_destination(setup.bucket.clone())
+        },
     )
     .await;
     let assembly = assembly.map_err(|error| error.to_string())?;

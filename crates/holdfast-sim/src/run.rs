@@ -1,9 +1,11 @@
 //! One run: starts a cluster with clients, injects faults, heals them, and checks the result.
 
 use crate::accounts;
+use crate::backup;
 use crate::can_stop;
 use crate::clock_steps;
 use crate::cluster::Cluster;
+use crate::committed_log::CommittedLog;
 use crate::deleted_mounts;
 use crate::dependents;
 use crate::evidence;
@@ -57,6 +59,10 @@ pub struct Options {
 }
 
 impl Options {
+    const fn has_backup(self) -> bool {
+        !self.read_leases && !self.clock_steps
+    }
+
     /// The default options of runs with or without read leases. With them, faults follow each other faster, so a
     /// shorter run has as many.
     #[must_use]
@@ -273,7 +279,7 @@ async fn simulate(seed: u64, options: Options) -> Outcome {
     if invariants.violations.is_empty()
         && verdicts.iter().all(|verdict| verdict.ruling == Ruling::Ok)
     {
-        match check_recovered(&cluster, options).await {
+        match check_recovered(&cluster, options, log).await {
             Ok(counts) => exercised.extend(counts),
             Err((checker, what)) => invariants.report(&trace, checker, what),
         }
@@ -302,6 +308,7 @@ async fn simulate(seed: u64, options: Options) -> Outcome {
 async fn check_recovered(
     cluster: &Cluster,
     options: Options,
+    log: &CommittedLog,
 ) -> Result<BTreeMap<&'static str, u64>, (&'static str, String)> {
     if options.clock_steps {
         Box::pin(clock_steps::check(cluster)).await?;
@@ -310,7 +317,15 @@ async fn check_recovered(
             .map(|kind| (kind, counts.get(kind).copied().unwrap_or(0)))
             .into());
     }
-    unsealing::check(cluster)
+    let archived = match options.has_backup() {
+        true => Some(
+            Box::pin(backup::check(cluster, log))
+                .await
+                .map_err(|why| ("backup", format!("{why:#}")))?,
+        ),
+        false => None,
+    };
+    unsealing::check(cluster, archived)
         .await
         .map_err(|what| ("unsealing", what))?;
     let has_stopped = can_stop::check(cluster)
@@ -362,6 +377,9 @@ fn exercised(
     }
     counts.insert("abandoned-account", accounts::abandoned());
     counts.insert("policy-deletion", policies::check(cluster).0 as u64);
+    if options.has_backup() {
+        counts.extend([("backup-point", 0), ("backup-outage", 0)]);
+    }
     counts.extend(cluster.operator.counts());
     if options.clock_steps {
         counts.remove("retired-shares-check");
@@ -442,6 +460,8 @@ async fn run_faults(cluster: &Cluster, faults: &mut Faults, rng: &Rng, options: 
     others.spawn(relations::run(cluster.clone()));
     if options.read_leases {
         others.spawn(expiry::run(cluster.clone()));
+    } else if options.has_backup() {
+        others.spawn(backup::run(cluster.clone()));
     }
     let until = Instant::now() + options.fault_duration * geography.pace();
     faults.flip_bit_first().await;

@@ -104,8 +104,8 @@ pub(crate) async fn add_seal(cluster: &Cluster) -> Result<(), String> {
         .map_err(|why| why.to_string())
 }
 
-/// Call it on a recovered cluster, after the history has ended.
-pub(crate) async fn check(cluster: &Cluster) -> Result<(), String> {
+/// Call it on a recovered cluster, after the history has ended. `archived` is the latest state of its continuous backup.
+pub(crate) async fn check(cluster: &Cluster, archived: Option<Vec<u8>>) -> Result<(), String> {
     let nodes = cluster.active_nodes().into_iter();
     let handles: Vec<NodeHandle> = nodes.filter_map(|node| cluster.handle(node)).collect();
     handles
@@ -135,7 +135,7 @@ pub(crate) async fn check(cluster: &Cluster) -> Result<(), String> {
                 .serves_sealed_nodes
                 .store(false, Ordering::Relaxed);
         }
-        check_retired_shares(&cluster, barrier)
+        check_retired_shares(&cluster, barrier, archived)
     });
     checked.await.ok_or("the node died")?
 }
@@ -157,7 +157,11 @@ async fn unseals(
     }
 }
 
-fn check_retired_shares(cluster: &Cluster, barrier: &Barrier) -> Result<(), String> {
+fn check_retired_shares(
+    cluster: &Cluster,
+    barrier: &Barrier,
+    archived: Option<Vec<u8>>,
+) -> Result<(), String> {
     // A restore brings older keys back.
     if barrier.last_restore().is_some() {
         return Ok(());
@@ -168,8 +172,11 @@ fn check_retired_shares(cluster: &Cluster, barrier: &Barrier) -> Result<(), Stri
     retired.retain(|set| barrier.keys_behind(&set.shares).is_none());
     let mut result = Ok(());
     cluster.operator.visit_files(|older| {
-        for set in &retired {
-            match opens_newer_snapshot(&set.shares, older, &newer) {
+        for (set, newer) in retired
+            .iter()
+            .flat_map(|set| std::iter::repeat(set).zip(archived.iter().chain([&newer])))
+        {
+            match opens_newer_snapshot(&set.shares, older, newer) {
                 Some(true) => {
                     result = Err("retired shares and an old snapshot open a new one".to_owned())
                 }
