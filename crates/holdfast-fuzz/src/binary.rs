@@ -1,6 +1,7 @@
 //! Targets of binary formats: DER, snapshots, and messages between nodes.
 
 use holdfast_barrier::snapshot::Snapshot;
+use holdfast_barrier::snapshot::continuous::{Segment, fold_bundle, forge_segment};
 use holdfast_keys::KeyType;
 use holdfast_keys::der::{ecdsa_to_asn1, ecdsa_to_fixed, read_integers, write_integers};
 use holdfast_machine::Command;
@@ -55,6 +56,33 @@ pub(crate) fn snapshot(input: &[u8]) {
         file[usize::from(checked.end.digest[0]) * hashed / 256] ^= 1;
         assert!(Snapshot::check(&file[..]).is_err());
     }
+}
+
+/// An accepted segment is refused if it is cut, extended or changed, and an accepted bundle gives a valid snapshot.
+pub(crate) fn segment(input: &[u8]) {
+    let mut folded = Vec::new();
+    if let Ok(snapshot) = fold_bundle(
+        input,
+        &mut folded,
+        &|| Err(std::io::ErrorKind::Unsupported.into()),
+        None,
+    ) {
+        assert_eq!(
+            Snapshot::check(&folded[..]).map(|checked| checked.end),
+            Ok(snapshot.end)
+        );
+    }
+    drop(Segment::parse(input));
+    // With correct hashes, a mutation reaches the checks that follow them.
+    let Some(mut file) = forge_segment(input, |_| {}).filter(|file| Segment::parse(file).is_ok())
+    else {
+        return;
+    };
+    let at = usize::from(blake3::hash(input).as_bytes()[0]) * file.len() / 256;
+    assert!(Segment::parse(&file[..at]).is_err());
+    assert!(Segment::parse(&[&file[..], &[0]].concat()).is_err());
+    file[at] ^= 1;
+    assert!(Segment::parse(&file).is_err());
 }
 
 /// Headers and the commands in their bodies survive encoding, and a command is no larger than its message.

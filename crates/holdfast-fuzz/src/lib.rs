@@ -26,7 +26,7 @@ const fn target(name: &'static str, run: fn(&[u8]), samples: fn() -> Vec<Vec<u8>
 }
 
 /// All targets.
-pub static TARGETS: [Target; 18] = [
+pub static TARGETS: [Target; 19] = [
     target("hcl", text::hcl, samples::hcl),
     target("policy", text::policy, samples::policies),
     target(
@@ -38,6 +38,7 @@ pub static TARGETS: [Target; 18] = [
     target("path", text::path, samples::paths),
     target("der", binary::der, samples::der),
     target("snapshot", binary::snapshot, samples::snapshots),
+    target("segment", binary::segment, samples::segments),
     target(
         "vault-snapshot",
         holdfast_migrate::fuzz::snapshot,

@@ -3,6 +3,7 @@
 use crate::{TARGETS, samples};
 use fastrand::Rng;
 use holdfast_barrier::snapshot::Snapshot;
+use holdfast_barrier::snapshot::continuous::{Segment, fold_bundle};
 
 const SEED: u64 = 0x486f_6c64;
 const INPUTS: usize = 5_000;
@@ -68,6 +69,9 @@ fn samples_of_policies_and_snapshots_are_valid() {
     for text in samples::POLICIES {
         holdfast_access::parse_policy(text).unwrap();
     }
+    let archived = samples::segments();
+    assert!(Segment::parse(&archived[0]).is_ok());
+    assert!(fold_bundle(&archived[1][..], std::io::sink(), &|| unreachable!(), None).is_ok());
     for file in samples::snapshots() {
         assert!(Snapshot::check(&file[..]).is_ok());
     }

@@ -147,6 +147,14 @@ pub(crate) fn snapshots() -> Vec<Vec<u8>> {
     vec![SNAPSHOT.to_vec(), plain]
 }
 
+/// A segment and a bundle of a development cluster, whose keys were discarded.
+pub(crate) fn segments() -> Vec<Vec<u8>> {
+    vec![
+        include_bytes!("../data/writes.seg").to_vec(),
+        include_bytes!("../data/writes.bundle").to_vec(),
+    ]
+}
+
 /// A big-endian length, plus `more`.
 fn length(body: &[u8], more: u32) -> [u8; 4] {
     (u32::try_from(body.len()).expect("samples are short") + more).to_be_bytes()
