@@ -26,7 +26,7 @@ const STATUS_MAX: Duration = Duration::from_secs(1);
 
 /// The server processes. They end when this is dropped.
 pub(crate) struct Cluster {
-    servers: holdfast_tests::Cluster,
+    pub(crate) servers: holdfast_tests::Cluster,
     /// The nodes that are configured to hold read leases.
     holders: Vec<usize>,
     /// Number of starts of each node.

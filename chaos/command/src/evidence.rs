@@ -99,6 +99,9 @@ impl Evidence {
         }
         let (packets, missed) = testbed.relay.recorded()?;
         scan_files(&mut canaries, &packets)?;
+        if let Some(archive) = &testbed.archive {
+            scan_files(&mut canaries, archive)?;
+        }
         let mut canaries = canaries.verdict();
         if missed > 0 && canaries.ruling == Ruling::Ok {
             canaries.ruling = Ruling::Inconclusive;

@@ -51,6 +51,10 @@ pub(crate) const PROCESS_CHECKERS: &[(&str, &str)] = &[
         "outages, takeovers and the first write after healing stayed within the scenario's limits",
     ),
     (
+        "backup",
+        "new nodes restored every write that was acknowledged an RPO before the loss of all nodes",
+    ),
+    (
         "stability",
         "the cluster kept its leader and served during each fault",
     ),

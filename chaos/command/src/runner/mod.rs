@@ -6,6 +6,7 @@ mod plan;
 mod raft_snapshot;
 mod testbed;
 mod timeline;
+mod total_loss;
 
 pub(crate) use plan::{Changes, RunPlan};
 pub(crate) use testbed::Testbed;
@@ -18,6 +19,7 @@ use crate::terminal::Progress;
 use anyhow::{Context, anyhow, bail};
 use holdfast_check::{History, Ruling};
 use holdfast_report::{Level, NodeInfo, Run, Skipped};
+use holdfast_tests::AcknowledgedWrites;
 use holdfast_workload::{FinalReads, Recorder, Sampler, UnexpectedResponses, Workload};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -82,6 +84,8 @@ pub(crate) struct Facts {
     pub(crate) without_read_lease: Option<String>,
     /// Responses that contradict the API documentation.
     pub(crate) unexpected: UnexpectedResponses,
+    /// If the run ended with the loss of all nodes.
+    pub(crate) before_loss: Option<AcknowledgedWrites>,
 }
 
 /// Runs a plan and writes its output files. An error is one of the harness. Nothing is left running.
@@ -142,7 +146,8 @@ async fn run_in(
     history.logs = evidence.logs();
     evidence.add_digests(&mut history.samples, &facts.damaged);
     progress.show("checking");
-    let verdicts = judge(scenario, &history, &facts, &evidence);
+    let mut verdicts = judge(scenario, &history, &facts, &evidence);
+    verdicts.extend(total_loss::restore(scenario, &testbed, &facts, &options.binary).await?);
     let nodes = testbed.cluster.nodes().map(|(id, node)| {
         let region = scenario.cluster.regions.of(id).unwrap_or_default();
         let gap = if region.is_empty() { "" } else { ", " };
@@ -188,6 +193,7 @@ async fn work(
         _asked = stop.wait_for(|stop| *stop) => bail!("interrupted"),
     }
     progress.show("starting clients");
+    let writers = total_loss::prepare(testbed).await?;
     let recorder = Recorder::new(OPERATIONS_MAX);
     let target = testbed.cluster.target();
     let sampler = Sampler::start(&target, &recorder, &testbed.cluster.start_counts, SAMPLE)?;
@@ -232,6 +238,11 @@ async fn work(
         load_until_ns: Some(load_until_ns),
         ended_ns: recorder.now_ns(),
     };
+    if let Some(writers) = writers {
+        // Seeds lose the others before, during and after the election.
+        let delay = || tokio::time::sleep(Duration::from_millis(plan.seed % 8 * 400));
+        facts.before_loss = Some(writers.lose(&mut testbed.cluster.servers, delay).await);
+    }
     Ok((history, facts, finished.canaries()))
 }
 

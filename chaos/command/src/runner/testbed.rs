@@ -33,6 +33,8 @@ pub(crate) struct Testbed {
     shims: BTreeMap<u64, Arc<Shim>>,
     /// Encrypted records from disks before they were damaged or replaced.
     pub(crate) earlier_records: Vec<RecordSeen>,
+    /// The destination of the continuous backup, if there is one.
+    pub(crate) archive: Option<PathBuf>,
     /// The working directory.
     pub(crate) dir: PathBuf,
 }
@@ -78,8 +80,13 @@ impl Testbed {
                 shims.insert(id, Arc::new(shim));
             }
         }
+        let archive = scenario.expect.rpo.map(|_| dir.join("archive"));
+        if let Some(archive) = &archive {
+            cluster.servers.share_snapshot_directory(archive);
+        }
         Ok(Self {
             cluster,
+            archive,
             relay,
             disks,
             shims,

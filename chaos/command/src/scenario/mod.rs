@@ -39,7 +39,7 @@ shipped! {
     "rolled-back-disk" "rolled-back-leader" "wiped-disk" "wiped-leader" "wiped-in-restart"
     "lying-fsync-control" "clock-jump" "clock-drift" "seal-unseal-storm" "token-storm"
     "hung-disk-home" "slow-disk-all" "slow-disk-election" "dead-address" "demote-after-kill"
-    "partition-heal" "clock-ahead-restart"
+    "partition-heal" "clock-ahead-restart" "total-loss"
 }
 
 /// A scenario.
@@ -281,6 +281,10 @@ pub(crate) struct Expect {
     /// Longest time from the end of a fault to the next acknowledged write.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) resumption: Option<HumanDuration>,
+    /// The cluster has a continuous backup, and the run ends with the loss of all nodes. New ones must restore every write
+    /// that was acknowledged this long before.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) rpo: Option<HumanDuration>,
     /// Faults with an observed effect, by name. Faults of the phases that are missing here count as 1.
     pub(crate) installed: BTreeMap<String, u64>,
 }
