@@ -3,8 +3,8 @@
 use crate::compare::{self, Peers};
 use crate::report::{Figures, progress};
 use crate::{
-    access, chart, disk, engines, failover, growth, migrate, read_leases, report, scale, stampede,
-    store,
+    access, backup, chart, disk, engines, failover, growth, migrate, read_leases, report, scale,
+    stampede, store,
 };
 use clap::{Parser, ValueEnum};
 use std::path::PathBuf;
@@ -74,6 +74,8 @@ enum Part {
     Growth,
     /// New nodes, restarts and snapshots with many secrets. Runs only if it is named.
     Scale,
+    /// Continuous backup: its cost, its RPO, and the restore of `--secrets` transactions. Runs only if it is named.
+    Backup,
     /// `holdfast migrate` with many secrets and tokens. Runs only if it is named.
     Migrate,
 }
@@ -127,6 +129,9 @@ pub(crate) async fn run() -> anyhow::Result<()> {
     }
     if runs(Part::Scale) {
         figures.scale = Some(scale::measure(args.secrets).await?);
+    }
+    if runs(Part::Backup) {
+        figures.backup = Box::pin(backup::measure(args.secrets, span)).await?;
     }
     if runs(Part::Migrate) {
         figures.migrations = migrate::measure(&args.vault, &args.migrate).await?;

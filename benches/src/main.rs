@@ -4,6 +4,7 @@
 //! itself, on loopback. Every phase has a time limit.
 
 mod access;
+mod backup;
 mod chart;
 mod command;
 mod compare;

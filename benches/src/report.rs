@@ -68,6 +68,7 @@ pub(crate) struct Figures {
     pub(crate) growth: Vec<Step>,
     /// Operations on a cluster with many secrets.
     pub(crate) scale: Option<WithSecrets>,
+    pub(crate) backup: crate::backup::BackupFigures,
     pub(crate) migrations: Vec<Migration>,
 }
 
@@ -136,6 +137,12 @@ pub(crate) fn markdown(figures: &Figures) -> String {
     }
     if let Some(scale) = &figures.scale {
         whole_state(&mut out, scale).expect(fault);
+    }
+    if !figures.backup.is_empty() {
+        out.push_str("\n| Continuous backup | |\n|---|--:|\n");
+    }
+    for (what, value) in &figures.backup {
+        writeln!(out, "| {what} | {value:.3} |").expect(fault);
     }
     if !figures.migrations.is_empty() {
         migrations(&mut out, &figures.migrations).expect(fault);

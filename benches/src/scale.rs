@@ -4,11 +4,10 @@ use crate::access::post;
 use crate::failover::resident_mib;
 use crate::report::progress;
 use anyhow::ensure;
-use holdfast_tests::{Cluster, Http, binary, until};
+use holdfast_tests::{Cluster, Http, until};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -199,7 +198,9 @@ pub(crate) async fn serving(cluster: &Cluster, id: usize) {
     .await;
 }
 
-async fn timed<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<(T, f64)> {
+pub(crate) async fn timed<T>(
+    work: impl Future<Output = anyhow::Result<T>>,
+) -> anyhow::Result<(T, f64)> {
     let started = Instant::now();
     let done = work.await?;
     Ok((done, started.elapsed().as_secs_f64()))
@@ -207,17 +208,8 @@ async fn timed<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Resu
 
 /// Runs `holdfast operator snapshot` as a user does, and returns how long it took.
 async fn snapshot(cluster: &Cluster, command: &[&str], file: &Path) -> anyhow::Result<f64> {
-    let mut program = Command::new(binary());
-    program
-        .args(["operator", "snapshot"])
-        .args(command)
-        .arg(file);
-    program.env("HOLDFAST_ADDR", &cluster.nodes[0].api);
-    program.env("HOLDFAST_TOKEN", &cluster.keys.root_token);
-    let run = tokio::task::spawn_blocking(move || program.output());
-    let (output, took) = timed(async { Ok(run.await??) }).await?;
-    let errors = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "snapshot {command:?}: {errors}");
+    let (_, took) =
+        timed(cluster.snapshot(&[command, &[&file.to_string_lossy()]].concat())).await?;
     Ok(took)
 }
 
@@ -229,7 +221,7 @@ fn forget_peaks(cluster: &Cluster) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn peak_mib(cluster: &Cluster) -> anyhow::Result<f64> {
+pub(crate) fn peak_mib(cluster: &Cluster) -> anyhow::Result<f64> {
     let mut peak: f64 = 0.0;
     for node in &cluster.nodes {
         peak = peak.max(resident_mib(node.pid(), "VmHWM")?);

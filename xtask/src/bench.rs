@@ -27,7 +27,7 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<ExitCode> {
     };
     cargo::build(places, "server and benchmarks", packages, profile)?;
     let mut path = env::var("PATH").unwrap_or_default();
-    for peer in ["etcd", "vault"] {
+    for peer in ["etcd", "vault", "seaweedfs"] {
         let mut progress = Progress::start(places, format!("downloading {peer}"));
         match install(places, peer, &mut progress) {
             Ok(folder) => path = format!("{folder}:{path}"),

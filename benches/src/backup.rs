@@ -1,0 +1,193 @@
+//! Continuous backup to SeaweedFS on this machine: its cost, its RPO, and the time of a restore.
+
+use crate::access::post;
+use crate::kv::Kv;
+use crate::load;
+use crate::report::progress;
+use crate::scale::{FILL_CLIENTS, peak_mib, send_all, timed};
+use crate::store::Store as _;
+use anyhow::{Context, ensure};
+use holdfast_tests::{Cluster, NumberedWriters, Seaweed};
+use serde_json::json;
+use std::path::Path;
+use std::time::Duration;
+
+const SCHEDULE: &str = "sys/storage/raft/snapshot-auto/config/main";
+/// Pairs of phases with and without the backup.
+const ROUNDS: u64 = 10;
+const IDLE_MINUTES: u32 = 5;
+
+/// What was measured, and its value.
+pub(crate) type BackupFigures = Vec<(String, f64)>;
+
+pub(crate) async fn measure(transactions: u64, span: Duration) -> anyhow::Result<BackupFigures> {
+    let (s3, mut figures) = (Seaweed::start(Path::new("weed")).await?, Vec::new());
+    for (name, destination) in [("a directory", json!({})), ("S3", s3.schedule("cost"))] {
+        let ratios = cost(destination, span).await?;
+        let (least, most) = (ratios[0], ratios[ratios.len() - 1]);
+        let median = ratios[ratios.len() / 2 - 1].midpoint(ratios[ratios.len() / 2]);
+        figures.push((
+            format!("Writes with a backup to {name} ÷ without; median of {least:.2} to {most:.2}"),
+            median,
+        ));
+        progress("cost measured");
+    }
+    let busy = async {
+        for delay_ms in [0, 500, 1000, 2000, 4000] {
+            figures.push((
+                format!("RPO in seconds, if all nodes are lost {delay_ms} ms after the leader"),
+                rpo(&s3, delay_ms, span).await?,
+            ));
+        }
+        progress("RPO measured");
+        restore(&s3, transactions, &mut figures).await
+    };
+    let (objects, ()) = tokio::try_join!(idle(), busy)?;
+    figures.push(("Objects per minute of an idle cluster".to_owned(), objects));
+    Ok(figures)
+}
+
+/// The writes per second of 64 clients.
+async fn write_rate(kv: Kv, span: Duration) -> f64 {
+    let write = move |client, number: u64| {
+        let kv = kv.clone();
+        async move { kv.write(client, number % 2000, &"v".repeat(256)).await }
+    };
+    load::run(64, span, write).await.per_second
+}
+
+/// The sorted ratios of the rounds, whose order alternates.
+async fn cost(destination: serde_json::Value, span: Duration) -> anyhow::Result<Vec<f64>> {
+    let cluster = Cluster::ready_for_load(3).await;
+    cluster.back_up_continuously(destination).await?;
+    let (kv, root, mut ratios) = (
+        Kv::of_holdfast(&cluster).await?,
+        cluster.root(1),
+        Vec::new(),
+    );
+    // Fills the version history of each secret.
+    write_rate(kv.clone(), span).await;
+    for round in 0..ROUNDS {
+        let mut rates = [0.0; 2];
+        for is_on in [round % 2 == 0, round % 2 == 1] {
+            let saved = async || {
+                root.get(&SCHEDULE.replace("config", "status")).await.body["data"]["last_snapshot_index"].take()
+            };
+            let before = saved().await;
+            post(&root, SCHEDULE, json!({ "continuous": is_on })).await?;
+            holdfast_tests::eventually("the schedule's snapshot", async || saved().await != before)
+                .await;
+            rates[usize::from(is_on)] = write_rate(kv.clone(), span).await;
+        }
+        ratios.push(rates[1] / rates[0]);
+    }
+    ratios.sort_by(f64::total_cmp);
+    Ok(ratios)
+}
+
+async fn idle() -> anyhow::Result<f64> {
+    let cluster = Cluster::ready(1).await;
+    cluster.back_up_continuously(json!({})).await?;
+    let entries = cluster.nodes[0].data.join("backups").read_dir()?;
+    let folder = entries
+        .flatten()
+        .map(|entry| entry.path())
+        .find(|path| path.is_dir())
+        .context("there are no segments")?;
+    let minute = Duration::from_mins(1);
+    tokio::time::sleep(minute / 2).await;
+    let before = folder.read_dir()?.count();
+    tokio::time::sleep(minute * IDLE_MINUTES).await;
+    Ok(f64::from(u32::try_from(folder.read_dir()?.count() - before)?) / f64::from(IDLE_MINUTES))
+}
+
+/// Restores on three new nodes, and returns them with the seconds that it took.
+async fn restored(s3: &Seaweed, source: &[&str]) -> anyhow::Result<(Cluster, f64)> {
+    let mut new = Cluster::configured_for_load(3);
+    new.start_all().await?;
+    new.leader().await;
+    let (_, took) =
+        timed(new.snapshot(&[&["restore", "--yes", "--endpoint", &s3.endpoint], source].concat()))
+            .await?;
+    Ok((new, took))
+}
+
+async fn rpo(s3: &Seaweed, delay_ms: u64, span: Duration) -> anyhow::Result<f64> {
+    let (mut cluster, folder) = (Cluster::ready_for_load(3).await, format!("rpo-{delay_ms}"));
+    cluster.back_up_continuously(s3.schedule(&folder)).await?;
+    // A light load is the worst case, because segments do not fill up.
+    let writers = NumberedWriters::start(&cluster);
+    tokio::time::sleep(span.max(Duration::from_millis(11_900))).await;
+    let writes = writers
+        .lose(&mut cluster, || {
+            tokio::time::sleep(Duration::from_millis(delay_ms))
+        })
+        .await;
+    let (mut new, _) = restored(s3, &[&format!("s3://backups/{folder}/"), "--at=latest"]).await?;
+    new.unseal_restored(cluster.keys.clone()).await?;
+    Ok(writes.oldest_lost(&new).await?.as_secs_f64())
+}
+
+/// Each transaction writes a new secret, so a snapshot at the end has about as many bytes as the segments.
+async fn restore(
+    s3: &Seaweed,
+    transactions: u64,
+    figures: &mut BackupFigures,
+) -> anyhow::Result<()> {
+    let cluster = Cluster::configured_for_load(3).made_ready().await;
+    cluster.back_up_continuously(s3.schedule("restore")).await?;
+    send_all(&cluster, FILL_CLIENTS, 0..transactions, |n| {
+        (
+            format!("secret/data/{}/{n}", n / 1000),
+            json!({ "data": { "v": "a small secret" } }),
+        )
+    })
+    .await?;
+    cluster.wait_for_archive(1).await?;
+    progress("transactions archived");
+    let (dir, location) = (tempfile::tempdir()?, "s3://backups/restore/");
+    let bases = cluster
+        .snapshot(&["list", location, "--endpoint", &s3.endpoint])
+        .await?;
+    ensure!(bases[1].is_null(), "the archive has a second base: {bases}");
+    let file = dir.path().join("state.snap").display().to_string();
+    let saved = cluster.snapshot(&["save", &file]).await?;
+    let bundle = cluster
+        .snapshot(&[
+            "verify",
+            location,
+            "--at=latest",
+            "--endpoint",
+            &s3.endpoint,
+        ])
+        .await?;
+    drop(cluster);
+    let mut times = Vec::new();
+    for (name, source, shown) in [
+        ("a snapshot", &[file.as_str()][..], saved),
+        (
+            "a base and its segments",
+            &[location, "--at=latest"],
+            bundle,
+        ),
+    ] {
+        let (new, took) = restored(s3, source).await?;
+        let what = format!(
+            "{name} with {transactions} transactions, {} MiB",
+            shown["bytes"].as_u64().unwrap_or(0) >> 20
+        );
+        figures.extend([
+            (format!("Seconds to restore {what}"), took),
+            (
+                "Peak memory of a node meanwhile, MiB".to_owned(),
+                peak_mib(&new)?,
+            ),
+        ]);
+        times.push(took);
+    }
+    figures.push((
+        "Time for the segments ÷ for the snapshot".to_owned(),
+        times[1] / times[0],
+    ));
+    Ok(())
+}
