@@ -176,8 +176,8 @@ pub(crate) async fn run(cluster: Cluster) {
     }
 }
 
-/// Compares each restorable span at a random index and at its end. Returns the latest state as a snapshot.
-pub(crate) async fn check(cluster: &Cluster, log: &CommittedLog) -> anyhow::Result<Vec<u8>> {
+/// Compares each restorable span at a random index and at its end.
+pub(crate) async fn check(cluster: &Cluster, log: &CommittedLog) -> anyhow::Result<()> {
     let (bucket, rng) = (
         &cluster.setup.bucket,
         Rng::new(cluster.setup.seed, "restore points"),
@@ -203,6 +203,7 @@ pub(crate) async fn check(cluster: &Cluster, log: &CommittedLog) -> anyhow::Resu
             (span.until.upto, whole),
         ]);
     }
+    let planned = plans.len();
     let mut table = MemoryTable::default();
     let mut machine = Machine::load(&table)?;
     // The log lacks an entry if all nodes had purged it before it was read.
@@ -216,16 +217,21 @@ pub(crate) async fn check(cluster: &Cluster, log: &CommittedLog) -> anyhow::Resu
             machine.apply(&table, &mut batch, index, &command)?;
             table.write(&batch);
         }
-        for (_, plan) in plans.iter().filter(|(at, _)| *at == index) {
+        for (_, plan) in plans.extract_if(.., |(at, _)| *at == index) {
             anyhow::ensure!(
-                equals(&bucket.fold(plan)?, &table)?,
+                equals(&bucket.fold(&plan)?, &table)?,
                 "{} with its segments is not the state at index {index}",
                 plan.base
             );
             cluster.operator.count("backup-point");
         }
     }
-    catch_up(cluster, machine.last_index()).await
+    cluster.operator.count(match plans.len() {
+        left if left == planned => "backup-unchecked",
+        0 => "backup-checked",
+        _ => "backup-partly-checked",
+    });
+    catch_up(cluster, machine.last_index()).await.map(drop)
 }
 
 fn equals(snapshot: &[u8], table: &MemoryTable) -> anyhow::Result<bool> {
@@ -251,8 +257,8 @@ fn equals(snapshot: &[u8], table: &MemoryTable) -> anyhow::Result<bool> {
     Ok(expected.next().is_none())
 }
 
-/// After all faults, the archive must reach the present without help.
-async fn catch_up(cluster: &Cluster, index: u64) -> anyhow::Result<Vec<u8>> {
+/// After all faults, the archive must reach the present without help. Returns its latest state as a snapshot.
+pub(crate) async fn catch_up(cluster: &Cluster, index: u64) -> anyhow::Result<Vec<u8>> {
     let (bucket, until) = (&cluster.setup.bucket, Instant::now() + CATCH_UP_TIME);
     loop {
         let node = cluster.leader().unwrap_or(1);

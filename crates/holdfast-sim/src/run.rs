@@ -317,15 +317,12 @@ async fn check_recovered(
             .map(|kind| (kind, counts.get(kind).copied().unwrap_or(0)))
             .into());
     }
-    let archived = match options.has_backup() {
-        true => Some(
-            Box::pin(backup::check(cluster, log))
-                .await
-                .map_err(|why| ("backup", format!("{why:#}")))?,
-        ),
-        false => None,
-    };
-    unsealing::check(cluster, archived)
+    if options.has_backup() {
+        Box::pin(backup::check(cluster, log))
+            .await
+            .map_err(|why| ("backup", format!("{why:#}")))?;
+    }
+    unsealing::check(cluster, options.has_backup())
         .await
         .map_err(|what| ("unsealing", what))?;
     let has_stopped = can_stop::check(cluster)

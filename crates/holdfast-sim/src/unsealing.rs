@@ -104,8 +104,8 @@ pub(crate) async fn add_seal(cluster: &Cluster) -> Result<(), String> {
         .map_err(|why| why.to_string())
 }
 
-/// Call it on a recovered cluster, after the history has ended. `archived` is the latest state of its continuous backup.
-pub(crate) async fn check(cluster: &Cluster, archived: Option<Vec<u8>>) -> Result<(), String> {
+/// Call it on a recovered cluster, after the history has ended.
+pub(crate) async fn check(cluster: &Cluster, has_backup: bool) -> Result<(), String> {
     let nodes = cluster.active_nodes().into_iter();
     let handles: Vec<NodeHandle> = nodes.filter_map(|node| cluster.handle(node)).collect();
     handles
@@ -135,7 +135,7 @@ pub(crate) async fn check(cluster: &Cluster, archived: Option<Vec<u8>>) -> Resul
                 .serves_sealed_nodes
                 .store(false, Ordering::Relaxed);
         }
-        check_retired_shares(&cluster, barrier, archived)
+        check_retired_shares(&cluster, barrier, has_backup).await
     });
     checked.await.ok_or("the node died")?
 }
@@ -157,10 +157,10 @@ async fn unseals(
     }
 }
 
-fn check_retired_shares(
+async fn check_retired_shares(
     cluster: &Cluster,
     barrier: &Barrier,
-    archived: Option<Vec<u8>>,
+    has_backup: bool,
 ) -> Result<(), String> {
     // A restore brings older keys back.
     if barrier.last_restore().is_some() {
@@ -170,6 +170,15 @@ fn check_retired_shares(
     let newer = parts.map_err(|why| why.to_string())?.concat();
     let mut retired = cluster.keys.lock().ever_held().to_vec();
     retired.retain(|set| barrier.keys_behind(&set.shares).is_none());
+    // The unseal above can have completed a rekey.
+    let archived = match barrier.keys_written_at().filter(|_| has_backup) {
+        Some(index) => Some(
+            Box::pin(crate::backup::catch_up(cluster, index))
+                .await
+                .map_err(|why| why.to_string())?,
+        ),
+        None => None,
+    };
     let mut result = Ok(());
     cluster.operator.visit_files(|older| {
         for (set, newer) in retired
