@@ -420,8 +420,8 @@ fn archive(checked: &mut Checked, one: &ScheduleFacts) {
         _ => return,
     };
     let name = &one.name;
-    checked.add(Weight::Serious, format!("The continuous backup of schedule {name} {what}"), "the newest changes are lost if the cluster is",
-format!("repair the destination; if it has lost files: holdfast operator snapshot schedule run {name}"));
+    checked.add(Weight::Serious, format!("The continuous backup of schedule {name} {what}"), "a loss of all nodes would lose the newest changes",
+format!("repair the destination; if files are lost or damaged: holdfast operator snapshot schedule run {name}"));
 }
 
 fn schedules(facts: &Facts, checked: &mut Checked) -> Fact<()> {

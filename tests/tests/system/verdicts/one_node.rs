@@ -191,7 +191,21 @@ async fn faults_of_a_continuous_backup_are_reported() {
         cluster.nodes[0].data.join("backups"),
     );
     cluster.wait_for_archive(1).await.unwrap();
-    let segment = crate::snapshots::continuous::files(&archive).pop().unwrap();
+    let mut files = crate::snapshots::continuous::files(&archive);
+    for (extension, fault) in [
+        ("snap", ".snap was truncated"),
+        ("anchor", ".anchor is damaged"),
+    ] {
+        let path = files
+            .iter()
+            .find(|path| path.extension().unwrap() == extension)
+            .unwrap();
+        let whole = std::fs::read(path).unwrap();
+        std::fs::write(path, &whole[..whole.len() - 1]).unwrap();
+        assert_rule_fails("backups", fault, &cluster).await;
+        std::fs::write(path, whole).unwrap();
+    }
+    let segment = files.pop().unwrap();
     std::fs::remove_file(&segment).unwrap();
     assert_rule_fails("backups", "continuous backup of schedule main", &cluster).await;
     post(&cluster, "numbered/a", json!({ "k": 1 })).await;

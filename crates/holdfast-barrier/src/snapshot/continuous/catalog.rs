@@ -180,10 +180,10 @@ impl ArchiveCatalog {
         let began = own.fold(&last.from, Ord::min);
         unambiguous(self.spans.iter().filter(|span| {
             let until = &span.until;
+            // After wrong clocks, a lost cluster can have a later cluster time than its successor, so dates count too.
             until.timeline == end.timeline
                 || until.time > began.time
-// After wrong clocks, a lost cluster can have a later cluster time than its successor.
-|| span.folder != last.folder && until.date() > end.date()
+                || span.folder != last.folder && until.date() > end.date()
                 || cluster(until.timeline) != cluster(end.timeline)
         }))?;
         last.check_whole()?;

@@ -170,6 +170,13 @@ impl<'a> Segment<'a> {
         &self.signed.header.name
     }
 
+    /// Whether it is the anchor of a snapshot whose file ends in these bytes: its digest and its tag.
+    #[must_use]
+    pub fn is_anchor_of(&self, end: &[u8]) -> bool {
+        end.last_chunk::<64>()
+            .is_some_and(|end| end.starts_with(&self.signed.header.links[0]))
+    }
+
     /// The segment that it continues; `None` at the start of a chain.
     #[must_use]
     pub const fn predecessor(&self) -> Option<&SegmentName> {

@@ -43,6 +43,9 @@ impl SavedArchive {
             .await
             .map_err(Refusal::Unavailable)?;
         names.retain(|name| name.chain == anchor.chain && (!name.is_anchor() || *name == anchor));
+        if !names.contains(&anchor) {
+            return Err(Refusal::Invalid(format!("{anchor} is missing")));
+        }
         let paths = names
             .iter()
             .map(|name| format!("{}{name}", folder.url))
@@ -58,7 +61,21 @@ impl SavedArchive {
         self.folder.at(format!("{}{name}", self.folder.url))
     }
 
-    /// Checks the names of all segments and the content of the last one, and looks for later changes in this node's log.
+    /// Finds a damaged anchor, and a base that was truncated or replaced.
+    async fn check_base(&self) -> Result<(), String> {
+        let (name, url) = (&self.plan.objects[0], &self.plan.base);
+        let file = self.file(name).segment().await?;
+        let anchor =
+            Segment::parse_named(name, &file).map_err(|fault| format!("{name} {fault}"))?;
+        match self.folder.at(url.clone()).tail().await {
+            Ok(end) if anchor.is_anchor_of(&end) => Ok(()),
+            Ok(_) => Err(format!("{url} was truncated or replaced")),
+            Err(why) => Err(format!("cannot read {url}: {why}")),
+        }
+    }
+
+    /// Checks the end of the base, the names of all segments and the content of the last one, and looks for later changes in
+    /// this node's log.
     pub(super) async fn probe(
         base: &Base,
         schedule: &str,
@@ -68,6 +85,7 @@ impl SavedArchive {
         // The listing of a directory can miss a file that is added meanwhile, and have the next one.
         let list = || Self::list(base, schedule, sibling);
         let archive = list().or_else(|_| list()).await?;
+        archive.check_base().await.map_err(Refusal::Invalid)?;
         let last = archive
             .plan
             .objects

@@ -36,6 +36,8 @@ const QUEUED_BYTES_MAX: usize = 64 * 1024 * 1024;
 const BASE_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// Time between two checks that the destination still has the newest base and its segments.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(300);
+/// The RPO. A longer period between two chains counts as a gap, whatever has ended the first.
+const CHANGEOVER_MS_MAX: u64 = 10_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// Time for the last uploads of a node that must stop.
@@ -500,8 +502,16 @@ impl ActiveChain<'_> {
             sleep(RETRY_PAUSE).await;
         }
         *archiver.result.lock() = Some(Ok(()));
-        self.has_base.store(true, Relaxed);
+        let is_late = !self.has_base.swap(true, Relaxed)
+            && snapshot.header.time_ms > archiver.archived_ms.load(Relaxed) + CHANGEOVER_MS_MAX;
+        if is_late {
+            tracing::warn!(
+                schedule = archiver.saver.name,
+                "continuous backup has a base again, after more than its RPO"
+            );
+        }
         let change = |status: &mut ArchiveStatus| {
+            status.gaps += u64::from(is_late && !status.is_broken && !status.anchor.is_empty());
             status.folder = archiver.saver.destination.url(&archiver.folder);
             (status.anchor, status.is_broken) = (anchor.name.to_string(), false);
         };

@@ -29,6 +29,9 @@ const PART_BYTES: usize = 512 * 1024;
 const NAMES_AT_ONCE: usize = 3000;
 /// In a question, it stands between a folder and the name after which the listing begins.
 const LIST_AFTER: char = '\0';
+/// In a question, this offset stands for the last [`TAIL_BYTES`].
+const TAIL: u64 = u64::MAX;
+const TAIL_BYTES: u64 = 1024;
 const MOVED: &str = "the destination of the schedule has changed; save a new snapshot";
 const PROBE_TIME: Duration = Duration::from_secs(10);
 
@@ -90,6 +93,17 @@ impl SavedFile {
                     .await
             }
         }
+    }
+
+    pub(super) async fn tail(&self) -> Result<Vec<u8>, String> {
+        let Some(bucket) = &self.bucket else {
+            return self.part(TAIL).await;
+        };
+        let listed = Box::pin(bucket.list(self.path_in(bucket)?))
+            .await
+            .map_err(|why| why.to_string())?;
+        let length = listed.first().ok_or("it is missing")?.bytes;
+        self.part(length.saturating_sub(TAIL_BYTES)).await
     }
 
     /// The segments in this folder from a time on.
@@ -172,7 +186,10 @@ pub(crate) async fn file_part(directory: Option<PathBuf>, question: Vec<u8>) -> 
             return Ok([FILE_PART, names.join("\n").as_bytes()].concat());
         }
         let (mut file, mut answer) = (File::open(path)?, FILE_PART.to_vec());
-        file.seek(SeekFrom::Start(u64::from_be_bytes(*from)))?;
+        file.seek(SeekFrom::Start(match u64::from_be_bytes(*from) {
+            TAIL => file.metadata()?.len().saturating_sub(TAIL_BYTES),
+            offset => offset,
+        }))?;
         file.take(PART_BYTES as u64).read_to_end(&mut answer)?;
         io::Result::Ok(answer)
     };

@@ -100,6 +100,32 @@ async fn failing_destination_gets_a_bounded_queue_and_then_a_new_base() {
     .await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn key_rotation_counts_as_a_gap_only_during_an_outage() {
+    with_backup(async |cluster, folder| {
+        let (moved, status) = (folder.with_extension("moved"), || {
+            cluster.node.data(&cluster.root, STATUS)
+        });
+        for (outage_s, gaps) in [(0, 0), (20, 1)] {
+            let (before, mut pace) = (status().await, interval(SECOND));
+            fs::rename(folder, &moved).unwrap();
+            fs::write(folder, "").unwrap();
+            cluster.post("cubbyhole/a", json!({ "k": outage_s })).await;
+            cluster.post("sys/rotate", json!({})).await;
+            for _ in 0..outage_s {
+                pace.tick().await;
+                let now_ms = cluster.node.0.barrier().begin_local().unwrap().now_ms();
+                cluster.set_time_ms(now_ms + 1000).await;
+            }
+            fs::remove_file(folder).unwrap();
+            fs::rename(&moved, folder).unwrap();
+            next_base(cluster, &before["last_snapshot_url"]).await;
+            assert_eq!(status().await["archive_gaps"], gaps);
+        }
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn archive_that_is_too_long_is_refused() {
     let cluster = TestCluster::open().await;
