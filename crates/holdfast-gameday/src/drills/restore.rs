@@ -30,6 +30,7 @@ pub(super) struct Backup {
     pub(super) location: String,
     schedule: Option<String>,
     is_continuous: bool,
+    other_schedules: Vec<String>,
     cluster: Client,
 }
 
@@ -45,14 +46,21 @@ impl Backup {
         let connection = context.connection;
         let builder = (connection.builder)().addrs(connection.addresses.clone());
         let cluster = builder.token(connection.token()?.clone()).build()?;
-        let mut is_continuous = false;
+        let (mut is_continuous, mut other_schedules) = (false, Vec::new());
+        let chosen = context.settings.get("schedule");
         let (schedule, location) = if let Some(file) = context.settings.get("file") {
+            ensure!(chosen.is_none(), "set either file or schedule");
             let opened = File::open(file).with_context(|| format!("--set file={file}"))?;
             ensure!(opened.metadata()?.is_file(), "{file} is not a file");
             (None, file.clone())
         } else {
             let (mut saved, path) = (Vec::new(), format!("{SNAPSHOT}-auto/config"));
-            for name in cluster.list(&path).await.context(path)? {
+            other_schedules = cluster.list(&path).await.context(path)?;
+            for name in other_schedules
+                .iter()
+                .filter(|name| chosen.is_none_or(|chosen| chosen == *name))
+                .cloned()
+            {
                 let path = format!("{SNAPSHOT}-auto/status/{name}");
                 let status = cluster.call(Request::get(&path)).await.context(path)?;
                 let status = &status.body.unwrap_or_default()["data"];
@@ -63,9 +71,15 @@ impl Backup {
                 let rank = time_of(&status["last_snapshot_time"]).map(|time| (is_running, time));
                 saved.extend(rank.zip(url.map(|url| (Some(name), url))));
             }
-            let none = "no schedule has saved a snapshot: see `holdfast operator snapshot schedule`, or pass --set file=PATH";
+            let named = chosen
+                .map(|name| format!(" named {name:?}"))
+                .unwrap_or_default();
+            let none = format!(
+                "no schedule{named} has saved a snapshot: see `holdfast operator snapshot schedule`, or pass --set file=PATH"
+            );
             let (rank, (name, url)) = saved.into_iter().max().context(none)?;
             is_continuous = rank.0;
+            other_schedules.retain(|other| Some(other) != name.as_ref());
             (
                 name,
                 if is_continuous {
@@ -79,6 +93,7 @@ impl Backup {
             location,
             schedule,
             is_continuous,
+            other_schedules,
             cluster,
         })
     }
@@ -146,6 +161,12 @@ pub(super) async fn run(
     let backup = Backup::find(context).await?;
     evidence.facts = vec![("Backup".to_owned(), backup.location.clone())];
     evidence.not_tested = vec![NOT_TESTED.to_owned()];
+    evidence.not_tested.extend(
+        backup
+            .other_schedules
+            .iter()
+            .map(|name| format!("The backup of schedule {name}: pass --set schedule={name}.")),
+    );
     let program = &context.connection.program;
     let (mut throwaway, [node]) = Throwaway::start(program, "restore").await?;
     evidence.steps = STEPS.map(Reached::not_yet).into();

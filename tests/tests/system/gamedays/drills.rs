@@ -247,4 +247,26 @@ async fn restore_uses_the_continuous_backup_of_another_node() {
     fs::write(&segment, "").unwrap();
     assert_step_fails("restore", 1, dir, start(dir, "drill", &run, &shares)).await;
     printed(dir, segment.file_name().unwrap().to_str().unwrap()).await;
+
+    cluster
+        .snapshot(&["schedule", "set", "other", "--every=1h"])
+        .await
+        .unwrap();
+    let saved = async || {
+        cluster
+            .root(follower)
+            .get("sys/storage/raft/snapshot-auto/probe/other")
+            .await
+            .status
+            == 200
+    };
+    eventually("its snapshot", saved).await;
+    let mut drill = start(
+        dir,
+        "drill",
+        &format!("{run} --set schedule=other"),
+        &shares,
+    );
+    printed(dir, "pass --set schedule=main").await;
+    assert_eq!(drill.exit_code().await, Some(0));
 }
