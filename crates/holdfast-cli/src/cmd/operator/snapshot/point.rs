@@ -62,20 +62,26 @@ pub(super) async fn plan(
             )));
         }
     }
-    let why = match ArchiveCatalog::new(&paths, timeline).plan(point) {
+    let catalog = ArchiveCatalog::new(&paths, timeline);
+    warn_of_other_schedules(location, &catalog);
+    let why = match catalog.plan(point) {
         Ok(plan) => return Ok(plan),
         Err(why) => why,
     };
     let (mut text, mut hint) = (why.to_string(), HINT);
     match why {
         UnrestorablePoint::Empty if timeline.is_some() => {
-            text.push_str(" on a timeline with this ID")
+            "no restorable range has this timeline".clone_into(&mut text);
+            hint = "`holdfast operator snapshot list` shows the timelines.";
         }
         UnrestorablePoint::Empty => {
             hint = "Pass the folder with the .snap files of a continuous schedule and their subfolder of .anchor and .seg files, all with their original names, or one snapshot without --at."
         }
         UnrestorablePoint::Uncovered(_) => {
             hint = "Nothing was changed. `holdfast operator snapshot list` shows gaps. The archive of an idle cluster grows once a minute, so for a recent time, wait or use --at latest."
+        }
+        UnrestorablePoint::Detached { .. } => {
+            hint = "Nothing was changed. Pass that time with --at, or a newer .snap file without it; `holdfast operator snapshot list` shows them."
         }
         UnrestorablePoint::Ambiguous(_) => hint = "Choose one with --timeline.",
         UnrestorablePoint::Hole { folder, last, next } => {
@@ -95,6 +101,21 @@ pub(super) async fn plan(
         _ => {}
     }
     Err(Failure::local(one_line(&text)).with_hint(hint))
+}
+
+/// A refusal speaks of one archive only, while another may have the point.
+fn warn_of_other_schedules(location: &BackupLocation, catalog: &ArchiveCatalog) {
+    let prefixes = catalog
+        .spans
+        .iter()
+        .filter_map(|span| span.folder.rsplit_once('.'));
+    let urls: BTreeSet<_> = prefixes.map(|(prefix, _)| location.url(prefix)).collect();
+    if urls.len() > 1 {
+        let urls = Vec::from_iter(urls).join(", ");
+        print_stderr(&one_line(&format!(
+            "warning: only one of these archives is read: {urls}. If it is damaged, move its files away, or in S3 pass the prefix of another."
+        )));
+    }
 }
 
 /// Writes the bundle to a temporary file.
