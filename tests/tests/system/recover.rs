@@ -7,7 +7,7 @@ use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 /// Runs `holdfast operator recover` with a share, for the nodes that are left.
-fn recover(cluster: &Cluster, left: &[usize], share: &str, args: &[&str]) -> Output {
+pub(crate) fn recover(cluster: &Cluster, left: &[usize], share: &str, args: &[&str]) -> Output {
     let command = [&["operator", "recover", "--json"], args].concat();
     run(cluster, left, share, &command)
 }

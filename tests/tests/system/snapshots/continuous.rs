@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
+use crate::recover::recover;
 use holdfast_tests::{Cluster, Seaweed, client_program, eventually, until};
 use reqwest::Method;
 use serde_json::{Value as Json, json};
@@ -174,6 +175,64 @@ async fn mount_and_cluster_are_restored_across_leaders_keys_and_restores() {
     assert_eq!(value(&new, "secret").await, 5);
     for file in files(&archive) {
         assert!(!String::from_utf8_lossy(&fs::read(file).unwrap()).contains(CANARY));
+    }
+}
+
+/// The surviving node lacks writes of 32 clients, and its cluster uses their indexes again.
+#[tokio::test]
+async fn writes_that_a_quorum_recovery_lost_are_on_the_old_timeline() {
+    let mut cluster = Cluster::configured(3);
+    let archive = cluster.dir().join("archive");
+    cluster.share_snapshot_directory(&archive);
+    let (mut cluster, location) = (cluster.made_ready().await, archive.to_str().unwrap());
+    cluster.back_up_continuously(json!({})).await.unwrap();
+    cluster.node(1).kill();
+    cluster.wait_for_archive(2).await.unwrap();
+    let write = async |n: usize| {
+        let written = cluster
+            .root(2 + n % 2)
+            .post(&format!("numbered/{n}"), json!({ "k": "v" }))
+            .await;
+        written.expect(204).index().unwrap()
+    };
+    let indexes = futures::future::join_all((0..32).map(write)).await;
+    cluster.wait_for_archive(2).await.unwrap();
+    cluster
+        .nodes
+        .iter_mut()
+        .for_each(holdfast_tests::Node::kill);
+    cluster.start(1).await;
+    for share in &cluster.keys.shares[..2] {
+        eventually("an approval", async || {
+            recover(&cluster, &[1], share, &["--yes", "-"])
+                .status
+                .success()
+        })
+        .await;
+    }
+    cluster.unseal(1).await;
+    put(&cluster, 1).await;
+    let new = recovered(&cluster, &[location]).await;
+    assert_eq!(value(&new, "secret").await, 1);
+    new.root(1).get("numbered/0").await.expect(404);
+
+    let listed = cluster.snapshot(&["list", location]).await.unwrap();
+    let old = listed[0]["restorable"]["timeline"].as_str().unwrap();
+    let middle = indexes.iter().sum::<u64>() / 32;
+    let line = format!(
+        "restore {location} --timeline={old} --at={middle} --mount=numbered --to=lost --yes"
+    );
+    cluster
+        .snapshot(&Vec::from_iter(line.split(' ')))
+        .await
+        .unwrap();
+    for (n, index) in indexes.into_iter().enumerate() {
+        let status = if index <= middle { 200 } else { 404 };
+        cluster
+            .root(1)
+            .get(&format!("lost/{n}"))
+            .await
+            .expect(status);
     }
 }
 
