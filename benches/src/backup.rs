@@ -3,35 +3,46 @@
 use crate::access::post;
 use crate::kv::Kv;
 use crate::load;
+use crate::migrate::Run;
 use crate::report::progress;
-use crate::scale::{FILL_CLIENTS, peak_mib, send_all, timed};
+use crate::scale::{FILL_CLIENTS, peak_mib, send_all};
 use crate::store::Store as _;
 use anyhow::{Context, ensure};
 use holdfast_tests::{Cluster, NumberedWriters, Seaweed};
 use serde_json::json;
 use std::path::Path;
+use std::process::Stdio;
 use std::time::Duration;
 
 const SCHEDULE: &str = "sys/storage/raft/snapshot-auto/config/main";
-/// Pairs of phases with and without the backup.
-const ROUNDS: u64 = 10;
+/// Pairs of phases with and without the backup. Compactions make single pairs differ by more than its cost.
+const ROUNDS: u32 = 40;
 const IDLE_MINUTES: u32 = 5;
 
 /// What was measured, and its value.
 pub(crate) type BackupFigures = Vec<(String, f64)>;
 
-pub(crate) async fn measure(transactions: u64, span: Duration) -> anyhow::Result<BackupFigures> {
+pub(crate) async fn measure_cost(span: Duration) -> anyhow::Result<BackupFigures> {
     let (s3, mut figures) = (Seaweed::start(Path::new("weed")).await?, Vec::new());
     for (name, destination) in [("a directory", json!({})), ("S3", s3.schedule("cost"))] {
-        let ratios = cost(destination, span).await?;
-        let (least, most) = (ratios[0], ratios[ratios.len() - 1]);
-        let median = ratios[ratios.len() / 2 - 1].midpoint(ratios[ratios.len() / 2]);
-        figures.push((
-            format!("Writes with a backup to {name} ÷ without; median of {least:.2} to {most:.2}"),
-            median,
-        ));
+        let logarithms = cost(destination, span).await?.into_iter().map(f64::ln);
+        let mean = logarithms.clone().sum::<f64>() / f64::from(ROUNDS);
+        let squares: f64 = logarithms.map(|one| (one - mean).powi(2)).sum();
+        let error = (squares / f64::from(ROUNDS * (ROUNDS - 1))).sqrt();
+        figures.extend([
+            (
+                format!("Writes with a backup to {name} ÷ without, geometric mean"),
+                mean.exp(),
+            ),
+            ("Its standard error".to_owned(), error * mean.exp()),
+        ]);
         progress("cost measured");
     }
+    Ok(figures)
+}
+
+pub(crate) async fn measure(transactions: u64, span: Duration) -> anyhow::Result<BackupFigures> {
+    let (s3, mut figures) = (Seaweed::start(Path::new("weed")).await?, Vec::new());
     let busy = async {
         for delay_ms in [0, 500, 1000, 2000, 4000] {
             figures.push((
@@ -56,7 +67,7 @@ async fn write_rate(kv: Kv, span: Duration) -> f64 {
     load::run(64, span, write).await.per_second
 }
 
-/// The sorted ratios of the rounds, whose order alternates.
+/// The ratios of the rounds, whose order alternates.
 async fn cost(destination: serde_json::Value, span: Duration) -> anyhow::Result<Vec<f64>> {
     let cluster = Cluster::ready_for_load(3).await;
     cluster.back_up_continuously(destination).await?;
@@ -66,7 +77,7 @@ async fn cost(destination: serde_json::Value, span: Duration) -> anyhow::Result<
         Vec::new(),
     );
     // Fills the version history of each secret.
-    write_rate(kv.clone(), span).await;
+    write_rate(kv.clone(), Duration::from_secs(15)).await;
     for round in 0..ROUNDS {
         let mut rates = [0.0; 2];
         for is_on in [round % 2 == 0, round % 2 == 1] {
@@ -81,7 +92,7 @@ async fn cost(destination: serde_json::Value, span: Duration) -> anyhow::Result<
         }
         ratios.push(rates[1] / rates[0]);
     }
-    ratios.sort_by(f64::total_cmp);
+
     Ok(ratios)
 }
 
@@ -101,15 +112,15 @@ async fn idle() -> anyhow::Result<f64> {
     Ok(f64::from(u32::try_from(folder.read_dir()?.count() - before)?) / f64::from(IDLE_MINUTES))
 }
 
-/// Restores on three new nodes, and returns them with the seconds that it took.
-async fn restored(s3: &Seaweed, source: &[&str]) -> anyhow::Result<(Cluster, f64)> {
+/// Restores on three new nodes.
+async fn restored(s3: &Seaweed, source: &[&str]) -> anyhow::Result<(Cluster, Run)> {
     let mut new = Cluster::configured_for_load(3);
     new.start_all().await?;
     new.leader().await;
-    let (_, took) =
-        timed(new.snapshot(&[&["restore", "--yes", "--endpoint", &s3.endpoint], source].concat()))
-            .await?;
-    Ok((new, took))
+    let args = [&["restore", "--yes", "--endpoint", &s3.endpoint], source].concat();
+    let (status, run) = Run::of(new.snapshot_command(&args).stdout(Stdio::null()).spawn()?).await?;
+    ensure!(status.success(), "the restore failed: {status}");
+    Ok((new, run))
 }
 
 async fn rpo(s3: &Seaweed, delay_ms: u64, span: Duration) -> anyhow::Result<f64> {
@@ -171,19 +182,20 @@ async fn restore(
             bundle,
         ),
     ] {
-        let (new, took) = restored(s3, source).await?;
+        let (new, run) = restored(s3, source).await?;
         let what = format!(
             "{name} with {transactions} transactions, {} MiB",
             shown["bytes"].as_u64().unwrap_or(0) >> 20
         );
         figures.extend([
-            (format!("Seconds to restore {what}"), took),
+            (format!("Seconds to restore {what}"), run.seconds),
+            ("Peak memory of the command, MiB".to_owned(), run.peak_mib),
             (
                 "Peak memory of a node meanwhile, MiB".to_owned(),
                 peak_mib(&new)?,
             ),
         ]);
-        times.push(took);
+        times.push(run.seconds);
     }
     figures.push((
         "Time for the segments ÷ for the snapshot".to_owned(),

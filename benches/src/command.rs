@@ -74,8 +74,10 @@ enum Part {
     Growth,
     /// New nodes, restarts and snapshots with many secrets. Runs only if it is named.
     Scale,
-    /// Continuous backup: its cost, its RPO, and the restore of `--secrets` transactions. Runs only if it is named.
+    /// Continuous backup: its RPO, and the restore of `--secrets` transactions. Runs only if it is named.
     Backup,
+    /// Write throughput with and without a continuous backup. Runs only if it is named.
+    BackupCost,
     /// `holdfast migrate` with many secrets and tokens. Runs only if it is named.
     Migrate,
 }
@@ -132,6 +134,11 @@ pub(crate) async fn run() -> anyhow::Result<()> {
     }
     if runs(Part::Backup) {
         figures.backup = Box::pin(backup::measure(args.secrets, span)).await?;
+    }
+    if runs(Part::BackupCost) {
+        figures
+            .backup
+            .extend(Box::pin(backup::measure_cost(span)).await?);
     }
     if runs(Part::Migrate) {
         figures.migrations = migrate::measure(&args.vault, &args.migrate).await?;

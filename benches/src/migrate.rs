@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Child, Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 /// Longest time of one run of the command.
@@ -43,7 +43,7 @@ pub(crate) struct Migration {
     pub(crate) server_mib: f64,
 }
 
-/// One run of the command.
+/// One run of a command.
 #[derive(Serialize)]
 pub(crate) struct Run {
     pub(crate) seconds: f64,
@@ -116,8 +116,7 @@ async fn run(cluster: &Cluster, snapshot: &Path, share: &Path) -> anyhow::Result
     let [ca, report, log] =
         ["migrate-ca.pem", "report.json", "migrate.log"].map(|name| cluster.dir().join(name));
     fs::write(&ca, cluster.api_ca.as_deref().context("no CA")?)?;
-    let started = Instant::now();
-    let mut child = Command::new(binary())
+    let child = Command::new(binary())
         .arg("migrate")
         .arg(snapshot)
         .arg("--json")
@@ -128,19 +127,7 @@ async fn run(cluster: &Cluster, snapshot: &Path, share: &Path) -> anyhow::Result
         .stdout(File::create(&report)?)
         .stderr(File::create(&log)?)
         .spawn()?;
-    let mut peak_mib: f64 = 0.0;
-    let status = loop {
-        if let Some(status) = child.try_wait()? {
-            break status;
-        }
-        // The kernel keeps the peak only while the process runs.
-        peak_mib = peak_mib.max(resident_mib(child.id(), "VmHWM")?);
-        if started.elapsed() > RUN_TIME {
-            child.kill()?;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    };
-    let seconds = started.elapsed().as_secs_f64();
+    let (status, run) = Run::of(child).await?;
     let (report, log) = (fs::read_to_string(report)?, fs::read_to_string(log)?);
     ensure!(
         status.success(),
@@ -149,5 +136,26 @@ async fn run(cluster: &Cluster, snapshot: &Path, share: &Path) -> anyhow::Result
     let report: Value = serde_json::from_str(&report)?;
     let counts = report["counts"].as_object().context("no counts")?;
     let moved = counts.values().filter_map(|count| count["moved"].as_u64());
-    Ok((Run { seconds, peak_mib }, moved.sum()))
+    Ok((run, moved.sum()))
+}
+
+impl Run {
+    /// Waits for a command that has just started.
+    pub(crate) async fn of(mut child: Child) -> anyhow::Result<(ExitStatus, Self)> {
+        let started = Instant::now();
+        let mut peak_mib: f64 = 0.0;
+        let status = loop {
+            if let Some(status) = child.try_wait()? {
+                break status;
+            }
+            // The kernel keeps the peak only while the process runs.
+            peak_mib = peak_mib.max(resident_mib(child.id(), "VmHWM")?);
+            if started.elapsed() > RUN_TIME {
+                child.kill()?;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        };
+        let seconds = started.elapsed().as_secs_f64();
+        Ok((status, Self { seconds, peak_mib }))
+    }
 }

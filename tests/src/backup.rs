@@ -93,11 +93,9 @@ impl Cluster {
         .await
     }
 
-    /// Runs `holdfast operator snapshot` against node 1, and returns its JSON output.
-    ///
-    /// # Errors
-    /// With the command's messages, if it fails.
-    pub async fn snapshot(&self, args: &[&str]) -> anyhow::Result<Value> {
+    /// `holdfast operator snapshot --json` against node 1.
+    #[must_use]
+    pub fn snapshot_command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(&self.nodes[0].binary);
         command
             .args(["operator", "snapshot", "--json"])
@@ -110,6 +108,15 @@ impl Cluster {
         if self.api_ca.is_some() {
             command.env("HOLDFAST_CACERT", self.dir().join("certs/ca.pem"));
         }
+        command
+    }
+
+    /// Runs [`Self::snapshot_command`], and returns its output.
+    ///
+    /// # Errors
+    /// With the command's messages, if it fails.
+    pub async fn snapshot(&self, args: &[&str]) -> anyhow::Result<Value> {
+        let mut command = self.snapshot_command(args);
         let output = tokio::task::spawn_blocking(move || command.output()).await??;
         ensure!(
             output.status.success(),
