@@ -7,7 +7,7 @@ use super::waiting::WaitLane;
 use super::{Base, migration, outbound};
 use futures::TryFutureExt as _;
 use holdfast_barrier::{
-    BeginError, ClockStatus, CommitError, Committed, Contended, Freshness, Txn,
+    BeginError, ClockStatus, CommitError, Committed, Contended, Freshness, Txn, TxnError,
 };
 use holdfast_contract::{
     Client, Lookups, MountEntry, Purpose, Refusal, SysContext, Work, mounts, namespaces,
@@ -175,7 +175,7 @@ impl Base {
             return Refusal::Unavailable(why);
         }
         tracing::error!(error = %fault, "storage failed");
-        Refusal::Internal("storage")
+        TxnError::Storage(fault.clone()).into()
     }
 
     pub(crate) fn clock_status(&self) -> Result<ClockStatus, Refusal> {

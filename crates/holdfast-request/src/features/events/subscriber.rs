@@ -163,7 +163,7 @@ impl Subscriber {
         let mut txn = barrier.begin_local().map_err(|why| match why {
             BeginError::Sealed | BeginError::Uninitialized => Refusal::Sealed,
             BeginError::Unavailable(why) => Refusal::Unavailable(why.to_string()),
-            BeginError::Storage(_) => Refusal::Internal("storage"),
+            BeginError::Storage(fault) => holdfast_barrier::TxnError::Storage(fault).into(),
         })?;
         let (caller, _) = authenticate_token(&mut txn, &self.token, self.address)?;
         let acl = self.check_subscription(&mut txn, &caller)?;
