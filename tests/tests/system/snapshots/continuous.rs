@@ -128,6 +128,7 @@ async fn mount_and_cluster_are_restored_across_leaders_keys_and_restores() {
     );
     let second = listed[0]["restorable"]["until"].as_str().unwrap();
     post(&cluster, "sys/rotate/root").await;
+    cluster.wait_for_archive(1).await.unwrap();
     let third = put(&cluster, 3).await;
     assert_refused(
         &cluster,
