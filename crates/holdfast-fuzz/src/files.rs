@@ -28,7 +28,9 @@ pub(crate) fn holder(input: &[u8]) {
         assert_eq!(again.map(|it| it.fingerprint()), Ok(holder.fingerprint()));
     }
     if let Ok(key) = HolderKey::parse(&text) {
-        assert!(HolderKey::looks_like(&text) && text.to_uppercase().contains(&*key.to_text()));
+        let (given, key) = (text.to_uppercase(), key.to_text());
+        let mut given = given.chars();
+        assert!(key.chars().all(|c| given.any(|other| other == c)));
     }
     if let Ok(plaintext) = holder_key().open(dearmor(&text).as_deref().unwrap_or(input)) {
         assert_eq!(*plaintext, SECRET.as_bytes());

@@ -66,10 +66,30 @@ impl PublicKey {
 /// The private key of a holder.
 pub struct HolderKey(SecretKey);
 
+/// The Bech32 characters of 32 bytes and their checksum.
+const KEY_CHARS: usize = 58;
+
+/// In lower case, without white space.
+fn squeezed<'a>(lines: impl Iterator<Item = &'a str>) -> Zeroizing<String> {
+    let visible = lines
+        .flat_map(str::chars)
+        .filter(|c| !c.is_whitespace() && !matches!(c, '\0' | '\u{feff}'));
+    Zeroizing::new(visible.map(|c| c.to_ascii_lowercase()).collect())
+}
+
 /// Why a text is not a holder key. Does not contain the text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the text contains no holder key (AGE-SECRET-KEY-1…)")]
-pub struct HolderKeyError;
+pub enum HolderKeyError {
+    /// There is none.
+    #[error("the text contains no holder key (AGE-SECRET-KEY-1…)")]
+    Missing,
+    /// There is more than one.
+    #[error("the text contains several keys; keep only one")]
+    Several,
+    /// Its checksum is wrong.
+    #[error("the key is incomplete or mistyped; copy it again")]
+    Mistyped,
+}
 
 /// Why a file cannot be decrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -105,28 +125,39 @@ impl HolderKey {
         Self(SecretKey::from_bytes(&mut bytes))
     }
 
-    /// Reads a key file. Empty lines and those that begin with `#` are ignored.
+    /// Reads a key file. Like `parseKeyFile` of the web page, it ignores case, white space and the text around the key.
     ///
     /// # Errors
     /// If it does not contain exactly one key.
     pub fn parse(text: &str) -> Result<Self, HolderKeyError> {
-        let lines = text.lines().map(str::trim);
-        let mut lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
-        let (Some(line), None) = (lines.next(), lines.next()) else {
-            return Err(HolderKeyError);
+        let start = format!("{PRIVATE_PREFIX}1");
+        // A key in a comment counts only if there is no other, as when the line breaks were lost.
+        let mut text = [
+            squeezed(
+                text.lines()
+                    .filter(|line| !line.trim_start().starts_with('#')),
+            ),
+            squeezed(text.lines()),
+        ]
+        .into_iter();
+        let text = text
+            .find(|text| text.contains(&start))
+            .ok_or(HolderKeyError::Missing)?;
+        let mut found = text.match_indices(&start);
+        let (Some((at, _)), None) = (found.next(), found.next()) else {
+            return Err(HolderKeyError::Several);
         };
-        let mut bytes = bech32::decode(PRIVATE_PREFIX, line).ok_or(HolderKeyError)?;
+        let key = text.get(at..at + start.len() + KEY_CHARS);
+        let mut bytes = key
+            .and_then(|key| bech32::decode(PRIVATE_PREFIX, key))
+            .ok_or(HolderKeyError::Mistyped)?;
         Ok(Self(SecretKey::from_bytes(&mut bytes)))
     }
 
     /// Whether a text contains a private key, valid or not.
     #[must_use]
     pub fn looks_like(text: &str) -> bool {
-        let mut lines = text.lines().map(str::trim_start);
-        lines.any(|line| {
-            let start = line.get(..PRIVATE_PREFIX.len());
-            start.is_some_and(|start| start.eq_ignore_ascii_case(PRIVATE_PREFIX))
-        })
+        squeezed(text.lines()).contains(PRIVATE_PREFIX)
     }
 
     /// The key as text, as in a key file of `age`.
@@ -319,9 +350,26 @@ mod tests {
         let text = format!("# public key: x\n\n{}\n", key().to_text().as_str());
         let read = HolderKey::parse(&text).expect("a key");
         assert_eq!(read.to_text(), key().to_text());
-        assert!(HolderKey::parse(&text.repeat(2)).is_err());
+        assert_eq!(
+            HolderKey::parse(&text.repeat(2)).err(),
+            Some(HolderKeyError::Several)
+        );
+        let (line, other) = (read.to_text().to_string(), HolderKey::generate().to_text());
+        let (start, end) = line.split_at(40);
+        for form in [
+            text.replace('\n', " "),
+            text.replace('\n', ""),
+            format!("{start}\r\n\u{a0}{}", end.to_lowercase()),
+            format!("key: \"{line}\","),
+            format!("# {}\n{line}", *other),
+        ] {
+            assert_eq!(*HolderKey::parse(&form).expect("a key").to_text(), line);
+        }
         let mistyped = key().to_text().replacen("-1", "-1Q", 1);
-        assert!(HolderKey::parse(&mistyped).is_err());
+        assert_eq!(
+            HolderKey::parse(&mistyped).err(),
+            Some(HolderKeyError::Mistyped)
+        );
     }
 
     #[test]

@@ -38,13 +38,24 @@ impl KeyFile {
             .as_deref()
             .filter(|beside| beside.try_exists().unwrap_or(true));
         let more = more.map(input::file_text).transpose()?.unwrap_or_default();
-        let lines = text.lines().chain(more.lines());
-        let clusters = lines.filter_map(|line| line.trim().strip_prefix(CLUSTER));
+        // The file may have lost its line breaks.
+        let all = Zeroizing::new(
+            [text.as_str(), &more]
+                .concat()
+                .to_lowercase()
+                .replace(char::is_whitespace, ""),
+        );
+        let id = |rest: &str| {
+            rest.chars()
+                .take_while(|c| c.is_ascii_hexdigit() || *c == '-')
+                .take(36)
+                .collect()
+        };
         let is_plain = encrypted.is_none() && !bytes.contains(&0);
         let is_writable = path.metadata().is_ok_and(|at| !at.permissions().readonly());
         Ok(Self {
             key: HolderKey::parse(&text).map_err(cannot("read", path))?,
-            clusters: clusters.map(|id| id.trim().to_owned()).collect(),
+            clusters: all.split("#cluster:").skip(1).map(id).collect(),
             record: file.filter(|_| is_plain && is_writable).or(beside),
         })
     }
