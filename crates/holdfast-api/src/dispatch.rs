@@ -193,6 +193,8 @@ enum SlotLane {
     Reserved,
     /// Without a quorum an initialisation takes seconds, so it must not use the other reserved routes' slots.
     Init,
+    /// They can wait for other nodes too, and must get through while writes stall.
+    KeyHolders,
     Revocation,
     General,
     /// A write takes one of these before its general slot, so that reads go on while commits stall.
@@ -204,6 +206,10 @@ impl SlotLane {
         match incoming.path.as_str() {
             "sys/init" if incoming.operation == Operation::Write => Self::Init,
             path if is_reserved(path) => Self::Reserved,
+            "sys/ceremonies"
+            | "sys/ceremonies/challenge"
+            | "sys/ceremonies/holder"
+            | "sys/share-set" => Self::KeyHolders,
             path if is_revocation(incoming.operation, path) => Self::Revocation,
             _ if incoming.operation.usual_effect() == Effect::Write => Self::Write,
             _ => Self::General,
@@ -212,7 +218,7 @@ impl SlotLane {
 
     const fn permits(self, limits: &Limits, slots: usize) -> LanePermits {
         LanePermits::shared(match self {
-            Self::Reserved => limits.reserved_requests,
+            Self::Reserved | Self::KeyHolders => limits.reserved_requests,
             Self::Init => 1,
             Self::Revocation => limits.requests.div_ceil(4),
             Self::General => slots,
@@ -271,7 +277,10 @@ impl Dispatch {
     async fn run(&self, mut incoming: Incoming, origin: &Origin) -> Result<Answer, Refusal> {
         let lane = SlotLane::of(&incoming);
         let mut tenant = Tenant::ROOT;
-        if !matches!(lane, SlotLane::Init | SlotLane::Reserved) {
+        if !matches!(
+            lane,
+            SlotLane::Init | SlotLane::Reserved | SlotLane::KeyHolders
+        ) {
             tenant = self.pipeline.tenant_of(&incoming);
             self.wait_for_index(&mut incoming, origin).await?;
         }
