@@ -3,10 +3,14 @@
 //! The task is an encrypted record, because its parameters can be secret. Shares are passed between the unsealed nodes like
 //! those for unsealing and kept in locked memory, so any node can complete the ceremony. The transaction that does the
 //! task deletes the record, so exactly one node completes it.
+//!
+//! Each kind has one record for operators and unnamed holders, and one for each named holder, so that no key blocks another's proposal.
 
 use crate::barrier::{Barrier, BeginError};
+use crate::custody::KeyHolder;
 use crate::name::Name;
 use crate::peers::Change;
+use crate::seal::NodeSeal;
 use crate::shares::{Collected, Origin, SetId, ValidShare};
 use crate::stored::{Appended, Stored};
 use crate::transcript::Participant;
@@ -15,13 +19,13 @@ use crate::unseal::{Given, UnsealError};
 use holdfast_machine::FormatGate;
 use holdfast_types::{Class, NamespaceId, TxnId};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use subtle::ConstantTimeEq;
 
-/// What a ceremony does. Only one of each kind can be open.
+/// What a ceremony does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CeremonyKind {
     /// Creates a root token.
@@ -31,14 +35,21 @@ pub enum CeremonyKind {
 }
 
 impl CeremonyKind {
-    const ALL: [Self; 2] = [Self::GenerateRoot, Self::Rekey];
+    /// Every kind.
+    pub const ALL: [Self; 2] = [Self::Rekey, Self::GenerateRoot];
 
-    fn record(self) -> Name {
+    fn record(self, proposer: Option<&KeyHolder>) -> Name {
         let kind = match self {
             Self::GenerateRoot => "generate-root",
             Self::Rekey => "rekey",
         };
-        ceremonies().with(kind)
+        match proposer {
+            Some(holder) => ceremonies()
+                .with("proposals")
+                .with(kind)
+                .with(&holder.fingerprint),
+            None => ceremonies().with(kind),
+        }
     }
 }
 
@@ -92,6 +103,9 @@ pub struct Ceremony {
     pub task: Task,
     /// The named holders of a rekey's new shares, each as `NAME=KEY`.
     pub holders: Vec<String>,
+    /// The named holder who started it. The name of the record says it.
+    #[serde(skip)]
+    pub proposer: Option<KeyHolder>,
 }
 
 impl Stored for Ceremony {
@@ -117,17 +131,71 @@ impl Ceremony {
             expires_ms,
             task,
             holders: Vec::new(),
+            proposer: None,
         }
     }
 
-    /// The open ceremony of a kind.
+    fn record(&self) -> Name {
+        self.kind().record(self.proposer.as_ref())
+    }
+
+    /// The open and the expired ceremonies of a kind, oldest first. A proposal ends when its holder is removed.
     ///
     /// # Errors
     /// When the state cannot be read.
-    pub fn find(txn: &mut Txn, kind: CeremonyKind) -> Result<Option<Arc<Self>>, TxnError> {
-        let found = txn.load::<Self>(&kind.record())?;
-        let now_ms = txn.now_ms();
-        Ok(found.filter(|ceremony| now_ms < ceremony.expires_ms))
+    pub fn stored(txn: &mut Txn, kind: CeremonyKind) -> Result<Vec<Arc<Self>>, TxnError> {
+        let mut all = Vec::from_iter(txn.load::<Self>(&kind.record(None))?);
+        let (config, mut seen) = (txn.trusted_seal_config()?, BTreeSet::new());
+        for holder in config.seals().flat_map(|seal| &seal.holders) {
+            if seen.insert(&holder.fingerprint)
+                && let Some(found) = txn.load::<Self>(&kind.record(Some(holder)))?
+            {
+                all.push(Arc::new(Self {
+                    proposer: Some(holder.clone()),
+                    ..Arc::unwrap_or_clone(found)
+                }));
+            }
+        }
+        all.sort_by_key(|one| one.expires_ms);
+        Ok(all)
+    }
+
+    /// The open ceremonies of a kind, oldest first.
+    ///
+    /// # Errors
+    /// When the state cannot be read.
+    pub fn open(txn: &mut Txn, kind: CeremonyKind) -> Result<Vec<Arc<Self>>, TxnError> {
+        let mut all = Self::stored(txn, kind)?;
+        all.retain(|one| txn.now_ms() < one.expires_ms);
+        Ok(all)
+    }
+
+    /// The open ceremony of this one's kind and proposer.
+    ///
+    /// # Errors
+    /// When the state cannot be read.
+    pub fn in_same_record(&self, txn: &mut Txn) -> Result<Option<Arc<Self>>, TxnError> {
+        Ok(txn
+            .load::<Self>(&self.record())?
+            .filter(|one| txn.now_ms() < one.expires_ms))
+    }
+
+    /// Whether it has not ended.
+    ///
+    /// # Errors
+    /// When the state cannot be read.
+    pub fn is_open(&self, txn: &mut Txn) -> Result<bool, TxnError> {
+        Ok(self
+            .in_same_record(txn)?
+            .is_some_and(|one| one.id == self.id))
+    }
+
+    /// Whether this named holder started it.
+    #[must_use]
+    pub fn is_proposal_of(&self, holder: &KeyHolder) -> bool {
+        self.proposer
+            .as_ref()
+            .is_some_and(|own| own.fingerprint == holder.fingerprint)
     }
 
     /// Its kind.
@@ -150,7 +218,7 @@ impl Ceremony {
     /// # Errors
     /// When the state cannot be read.
     pub fn store(&self, txn: &mut Txn) -> Result<(), TxnError> {
-        txn.store(&self.kind().record(), self)
+        txn.store(&self.record(), self)
     }
 
     /// Ends it. Returns false if it has ended already.
@@ -158,11 +226,10 @@ impl Ceremony {
     /// # Errors
     /// When the state cannot be read.
     pub fn end(&self, txn: &mut Txn) -> Result<bool, TxnError> {
-        let found = Self::find(txn, self.kind())?;
-        if found.is_none_or(|found| found.id != self.id) {
+        if !self.is_open(txn)? {
             return Ok(false);
         }
-        txn.delete(&self.kind().record())?;
+        txn.delete(&self.record())?;
         Ok(true)
     }
 }
@@ -187,6 +254,18 @@ impl Contribution {
     pub const fn is_complete(&self) -> bool {
         self.authorised_by.is_some()
     }
+
+    /// Ends the ceremony. Returns false if it has ended already, or the set that authorised it was retired meanwhile.
+    ///
+    /// # Errors
+    /// When the state cannot be read.
+    pub fn conclude(&self, txn: &mut Txn) -> Result<bool, TxnError> {
+        let config = txn.trusted_seal_config()?;
+        Ok(self
+            .authorised_by
+            .is_some_and(|set| config.threshold_of(set) > 0)
+            && self.ceremony.end(txn)?)
+    }
 }
 
 /// Why a share did not count for a ceremony.
@@ -207,6 +286,11 @@ pub enum CeremonyError {
     /// The share is for another ceremony.
     #[error("field \"nonce\": does not match; the ceremony was started again")]
     Nonce,
+    /// The share does not say which ceremony it is for.
+    #[error(
+        "field \"nonce\": is required, because several proposals are pending; sys/ceremonies lists them"
+    )]
+    Ambiguous,
 }
 
 /// How long to wait for a linearizable read.
@@ -246,29 +330,84 @@ impl Barrier {
         from: Option<IpAddr>,
     ) -> Result<Contribution, CeremonyError> {
         // Checked first: anyone can call this, and it must not cost a quorum round.
-        let config = self.config().map_err(UnsealError::from)?;
-        let config = config.ok_or(UnsealError::Uninitialized)?;
+        let config = self
+            .config()
+            .map_err(UnsealError::from)?
+            .ok_or(UnsealError::Uninitialized)?;
         let share = ValidShare::parse(&config, share)?;
-        let mut txn = self.begin(Freshness::Linearizable, READ_WAIT).await?;
-        let ceremony = Ceremony::find(&mut txn, kind)?.ok_or(CeremonyError::None)?;
-        drop(txn);
-        if !nonce.is_empty() && nonce != ceremony.nonce() {
-            return Err(CeremonyError::Nonce);
-        }
+        let ceremony = self.select(kind, nonce).await?;
         let given = Given {
             shares: self.collect_for(ceremony.id, vec![share], self.own_origin(from)),
             sealed_at: 0,
             ceremony: Some(ceremony.id),
         };
         self.distribute(&given, Change::Add).await;
-        let (participants, threshold) = self.ceremony_participants(&ceremony).unwrap_or_default();
+        let (seal, participants) = config.nearest(&self.ceremony_participants(&ceremony));
         Ok(Contribution {
             authorised_by: self.authorised_by(ceremony.id)?,
             ceremony,
             progress: u8::try_from(participants.len()).unwrap_or(u8::MAX),
-            threshold,
+            threshold: seal.shares.threshold(),
             participants,
         })
+    }
+
+    async fn select(
+        &self,
+        kind: CeremonyKind,
+        nonce: &str,
+    ) -> Result<Arc<Ceremony>, CeremonyError> {
+        let open = Ceremony::open(
+            &mut self.begin(Freshness::Linearizable, READ_WAIT).await?,
+            kind,
+        )?;
+        match (open.len(), nonce) {
+            (0, _) => Err(CeremonyError::None),
+            (2.., "") => Err(CeremonyError::Ambiguous),
+            _ => open
+                .into_iter()
+                .find(|one| nonce.is_empty() || one.nonce() == nonce)
+                .ok_or(CeremonyError::Nonce),
+        }
+    }
+
+    /// Takes a share out of a ceremony. Returns what the other nodes answered.
+    ///
+    /// # Errors
+    /// As [`Self::contribute`].
+    pub async fn withdraw(
+        &self,
+        kind: CeremonyKind,
+        nonce: &str,
+        share: &str,
+    ) -> Result<Vec<NodeSeal>, CeremonyError> {
+        let config = self
+            .config()
+            .map_err(UnsealError::from)?
+            .ok_or(UnsealError::Uninitialized)?;
+        let shares = vec![ValidShare::parse(&config, share)?];
+        // A node of an earlier release would count the share.
+        if !self.begin_local()?.supports(FormatGate::HOLDER_PROPOSALS)? {
+            return Err(TxnError::NeedsUpgrade("withdraw").into());
+        }
+        let id = self.select(kind, nonce).await?.id;
+        self.forget_for(id, &shares);
+        Ok(self
+            .distribute(
+                &Given {
+                    shares,
+                    sealed_at: 0,
+                    ceremony: Some(id),
+                },
+                Change::Remove,
+            )
+            .await)
+    }
+
+    pub(crate) fn forget_for(&self, ceremony: [u8; 16], shares: &[ValidShare]) {
+        if let Some(collected) = self.ceremonies.lock().get_mut(&ceremony) {
+            collected.remove(shares);
+        }
     }
 
     /// Keeps valid shares for a ceremony. Returns them together with those that this node had.
@@ -308,23 +447,22 @@ impl Barrier {
     /// The number of valid shares for a ceremony and how many it needs; `None` if the state cannot be read.
     #[must_use]
     pub fn ceremony_progress(&self, ceremony: &Ceremony) -> Option<(u8, u8)> {
-        let (participants, threshold) = self.ceremony_participants(ceremony)?;
+        let config = self.config().ok()??;
+        let (seal, participants) = config.nearest(&self.ceremony_participants(ceremony));
         Some((
             u8::try_from(participants.len()).unwrap_or(u8::MAX),
-            threshold,
+            seal.shares.threshold(),
         ))
     }
 
-    /// Whose valid shares there are for a ceremony, and how many it needs; `None` if the state cannot be read.
+    /// Whose shares there are for a ceremony, of all sets.
     #[must_use]
-    pub fn ceremony_participants(&self, ceremony: &Ceremony) -> Option<(Vec<Participant>, u8)> {
-        let config = self.config().ok()??;
-        let ceremonies = self.ceremonies.lock();
-        let empty = Collected::default();
-        let collected = ceremonies.get(&ceremony.id).unwrap_or(&empty);
-        let (seal, _) = collected.leading(&config);
-        let participants = collected.participants(seal.shares.set_id());
-        Some((participants, seal.shares.threshold()))
+    pub fn ceremony_participants(&self, ceremony: &Ceremony) -> Vec<Participant> {
+        self.ceremonies
+            .lock()
+            .get(&ceremony.id)
+            .map(Collected::everybody)
+            .unwrap_or_default()
     }
 
     /// Whether a ceremony is open, according to the local state.
@@ -332,11 +470,10 @@ impl Barrier {
         let Ok(mut txn) = self.begin_local() else {
             return false;
         };
-        let mut found = CeremonyKind::ALL.iter().filter_map(|kind| {
-            let found = Ceremony::find(&mut txn, *kind);
-            found.ok().flatten()
-        });
-        found.any(|ceremony| ceremony.id == id)
+        CeremonyKind::ALL
+            .iter()
+            .flat_map(|kind| Ceremony::open(&mut txn, *kind).unwrap_or_default())
+            .any(|ceremony| ceremony.id == id)
     }
 
     /// Wipes the shares of ceremonies that have ended.

@@ -28,8 +28,8 @@ pub(crate) struct Challenges {
     private: SecretKey,
     mac: SecretKey,
     since: Instant,
-    /// When each used challenge was issued, and the number of the holder's share.
-    used: Mutex<BTreeMap<String, (u64, u8)>>,
+    /// When each used challenge was issued, and the key or share that used it.
+    used: Mutex<BTreeMap<String, (u64, String)>>,
 }
 
 /// Why a challenge is refused.
@@ -90,14 +90,14 @@ impl Barrier {
         Ok((text, holder_public_key(&own.private)))
     }
 
-    /// Checks that a challenge is current. With the number of a share, uses it up for that authenticated holder.
+    /// Checks that a challenge is current. With the name of an authenticated key or share, uses it up.
     ///
     /// # Errors
     /// When it is not valid any more.
     pub fn check_challenge(
         &self,
         challenge: &str,
-        used_by: Option<u8>,
+        used_by: Option<&str>,
     ) -> Result<(), ChallengeError> {
         let (text, _) = challenge.rsplit_once('.').unwrap_or_default();
         let is_own = self.with_mac(text)?.as_bytes().ct_eq(challenge.as_bytes());
@@ -110,12 +110,12 @@ impl Barrier {
         if used.contains_key(challenge) {
             return Err(ChallengeError::Used);
         }
-        if let Some(share) = used_by {
+        if let Some(user) = used_by {
             used.retain(|_, (issued_s, _)| is_current(issued_s));
-            if used.values().filter(|(_, by)| *by == share).count() >= USED_MAX {
+            if used.values().filter(|(_, by)| by == user).count() >= USED_MAX {
                 return Err(ChallengeError::TooMany);
             }
-            used.insert(challenge.to_owned(), (issued_s, share));
+            used.insert(challenge.to_owned(), (issued_s, user.to_owned()));
         }
         Ok(())
     }

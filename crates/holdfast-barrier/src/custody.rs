@@ -191,12 +191,29 @@ impl KeyAdmin<'_> {
         new.holders = holders.iter().map(|(holder, _)| holder.clone()).collect();
         *self.written_seal_config().ok_or_else(unwritten)?.1 = config.encode();
         self.change_custody(|custody| {
+            let mut proofs: Vec<_> = custody
+                .shares
+                .iter()
+                .flat_map(|one| one.proofs.clone())
+                .collect();
+            proofs.sort_by_key(|(_, time_ms)| *time_ms);
             custody
                 .shares
                 .retain(|one| config.threshold_of(one.set) > 0);
             for (at, share) in shares.iter().enumerate() {
                 let entry = custody.entry((set, share.index()), custody_key(share));
                 entry.holder = holders.get(at).cloned();
+                // A key that was proved opens the new share too.
+                let keys = entry.holder.iter().flat_map(|(holder, _)| &holder.keys);
+                entry.proofs = keys
+                    .filter_map(|key| {
+                        proofs
+                            .iter()
+                            .rfind(|(with, _)| *with == key.recipient)
+                            .cloned()
+                    })
+                    .collect();
+                entry.proofs.sort_by_key(|(_, time_ms)| *time_ms);
             }
         })
     }

@@ -88,7 +88,7 @@ pub use rekey::{create_next_shares, discard_next_shares, show_share};
 pub use restored::{HistoryLoss, RestoreId, Restored};
 pub use rotate_records::Reencrypted;
 pub use scan_guard::ScanGuard;
-pub use seal::{NodeProgress, NodeSeal, SealConfig, SealError, SealStatus, ShareSeal};
+pub use seal::{NodeProgress, NodeSeal, SealCause, SealConfig, SealError, SealStatus, ShareSeal};
 pub use stored::{Appended, Stored};
 pub use tally::Tally;
 pub use time::{ClockStatus, DATE_GAP_MS_MAX, STAMP_AHEAD_MS_MAX};

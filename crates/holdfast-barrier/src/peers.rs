@@ -83,7 +83,7 @@ pub(crate) enum Change {
     Add,
     /// Forget them.
     Remove,
-    /// Forget all shares. These prove that a key holder asked for it.
+    /// Forget all unnamed shares. These prove that a key holder asked for it.
     Clear,
 }
 
@@ -187,6 +187,9 @@ impl Barrier {
                 threshold: config.active.shares.threshold(),
             });
         }
+        if !given.shares.iter().any(|share| share.covers(node)) {
+            return Err("the approval does not cover this node; approve again".to_owned());
+        }
         let message = Ask::Shares(Shares {
             change,
             applied: self.replica().status().applied,
@@ -198,7 +201,7 @@ impl Barrier {
                 node,
                 SHARES,
                 &public,
-                &shares::encode(&given.shares),
+                &shares::encode(&given.shares, node),
             )?,
         });
         let answer = self.ask(node, &message, SHARES_WAIT).await?;
@@ -251,6 +254,7 @@ impl Barrier {
             (Some(id), _) if !self.is_open_ceremony(id) => {
                 return Err("the ceremony is not open".to_owned());
             }
+            (Some(id), Change::Remove) => self.forget_for(id, &shares),
             (Some(id), _) => held = self.collect_for(id, shares, origin),
             (None, Change::Add) => {
                 tracing::info!(node = from.0, "key shares received from another node");
@@ -258,13 +262,13 @@ impl Barrier {
                 self.open_if_complete().await.map_err(text)?;
             }
             (None, Change::Remove) => self.attempt.lock().collected.remove(&shares),
-            (None, Change::Clear) => self.attempt.lock().clear(),
+            (None, Change::Clear) => self.attempt.lock().remove_unnamed(),
         }
         held.retain(|share| !received.contains(&share.id()));
         let missing = if held.is_empty() {
             Vec::new()
         } else {
-            let held = shares::encode(&held);
+            let held = shares::encode(&held, from);
             self.encrypt_to(&config, from, SHARES, &message.reply_to, &held)?
         };
         let status = self.seal_status().map_err(text)?;

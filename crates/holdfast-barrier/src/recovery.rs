@@ -63,24 +63,11 @@ impl Barrier {
     /// When the cluster is not initialised or the disk fails.
     pub fn recovery_approvals(&self, plan: &str) -> Result<Approved, UnsealError> {
         let config = self.config()?.ok_or(UnsealError::Uninitialized)?;
-        let approvals = self.approvals.lock();
-        let are_valid = approvals.are_valid_for(plan, self.environment().wall_ms());
-        let approved = config.seals().map(|seal| {
-            let set = seal.shares.set_id();
-            let holders = approvals.holders.keys();
-            let count = holders
-                .filter(|holder| are_valid && holder.0 == set)
-                .count();
-            Approved {
-                count: u8::try_from(count).unwrap_or(u8::MAX),
-                required: seal.shares.threshold(),
-            }
-        });
-        // During a rekey, a holder can have a share of each set, so the sets do not add up. Holders see the progress of the set
-        // that they use.
-        let nearest =
-            approved.min_by_key(|set| (set.count == 0, set.required.saturating_sub(set.count)));
-        Ok(nearest.expect("there is always an active set"))
+        let (seal, holders) = config.nearest(&self.recovery_participants(plan));
+        Ok(Approved {
+            count: u8::try_from(holders.len()).unwrap_or(u8::MAX),
+            required: seal.shares.threshold(),
+        })
     }
 
     /// Counts the approval of the key holder with this share.
@@ -100,15 +87,17 @@ impl Barrier {
         self.recovery_approvals(plan)
     }
 
-    /// The key holders who have approved this plan on this node, with the set that most of them use.
+    /// The key holders who have approved this plan on this node, of all sets.
     #[must_use]
     pub fn recovery_participants(&self, plan: &str) -> Vec<Participant> {
         let approvals = self.approvals.lock();
         let are_valid = approvals.are_valid_for(plan, self.environment().wall_ms());
-        let all: Vec<Participant> = approvals.holders.values().copied().collect();
-        let sets = all.chunk_by(|one, other| one.set == other.set);
-        let most = sets.filter(|_| are_valid).max_by_key(|set| set.len());
-        most.unwrap_or_default().to_vec()
+        approvals
+            .holders
+            .values()
+            .copied()
+            .filter(|_| are_valid)
+            .collect()
     }
 }
 

@@ -1,16 +1,18 @@
 //! The seal configuration and the manual seal.
 
-use crate::automatic::AutomaticSeal;
+use crate::automatic::{AutomaticSeal, is_sealed_by_hand};
 use crate::barrier::Barrier;
 use crate::custody::{HeldKey, KeyHolder};
+use crate::restored::Restored;
 use crate::shares::SetId;
-use crate::transcript::Completed;
+use crate::transcript::{Completed, Participant};
 use crate::txn::{Txn, TxnError};
 use holdfast_crypto::{ShareSet, WrapContext};
 use holdfast_machine::{
-    Outcome, ProposeError, Put, StorageFault, SystemKey, Unavailable, View, Write,
+    Calendar, FormatGate, Outcome, ProposeError, Put, StorageFault, SystemKey, Unavailable, View,
+    Write,
 };
-use holdfast_types::{ClusterId, NodeId};
+use holdfast_types::{ClusterId, Date, NodeId};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -67,6 +69,12 @@ impl SealConfig {
         std::iter::once(&self.active).chain(&self.next)
     }
 
+    /// Whether a valid set has named holders.
+    #[must_use]
+    pub fn is_named(&self) -> bool {
+        self.seals().any(|seal| !seal.holders.is_empty())
+    }
+
     /// The shares that are encrypted to a key, that of the active set first.
     pub fn held_with(
         &self,
@@ -78,6 +86,26 @@ impl SealConfig {
                 Some((seal, holder, key))
             })
         })
+    }
+
+    /// The set in use that lacks the fewest shares, with its participants. Shares of different sets do not add up.
+    #[must_use]
+    pub fn nearest(&self, all: &[Participant]) -> (&ShareSeal, Vec<Participant>) {
+        self.seals()
+            .map(|seal| {
+                (
+                    seal,
+                    all.iter()
+                        .filter(|one| one.set == Some(seal.shares.set_id()))
+                        .copied()
+                        .collect::<Vec<_>>(),
+                )
+            })
+            .min_by_key(|(seal, own)| match own.len() {
+                0 => usize::MAX,
+                count => usize::from(seal.shares.threshold()).saturating_sub(count),
+            })
+            .expect("there is always an active set")
     }
 
     /// How many shares of a set unseal the cluster.
@@ -221,6 +249,17 @@ pub struct NodeProgress {
     pub threshold: u8,
 }
 
+/// Why nodes are sealed. It needs no keys, so a malicious member can falsify it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SealCause {
+    /// They have started or joined.
+    Start,
+    /// An operator has sealed the cluster.
+    Operator(Option<Date>),
+    /// A snapshot was restored.
+    Restore(Date),
+}
+
 /// Why the cluster could not be sealed by hand.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SealError {
@@ -261,6 +300,28 @@ const SEAL_ATTEMPTS: usize = 8;
 const TRANSCRIPT_WAIT: Duration = Duration::from_secs(1);
 
 impl Barrier {
+    /// Why the sealed nodes are sealed.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn seal_cause(&self) -> Result<SealCause, StorageFault> {
+        let view = &*self.replica().view()?;
+        let index = last_seal(view)?;
+        if !is_sealed_by_hand(view)? {
+            return Ok(SealCause::Start);
+        }
+        if let Some((restored, _)) = Restored::of(view)?.filter(|(_, at)| *at == index) {
+            return Ok(SealCause::Restore(Calendar::of(view)?.date(restored.at_ms)));
+        }
+        let row = view.get(&SystemKey::SealedAt.to_bytes())?;
+        let date = row
+            .filter(|row| row.written_at == index)
+            .and_then(|row| row.value.try_into().ok());
+        Ok(SealCause::Operator(
+            date.map(u64::from_be_bytes).map(Date::from_unix_ms),
+        ))
+    }
+
     /// Like [`Barrier::seal_cluster`], with a transcript in the same commit. Nothing that prevents the transcript prevents
     /// the seal.
     ///
@@ -275,6 +336,10 @@ impl Barrier {
             let mut txn = self.begin_local().ok()?;
             txn.key_admin().record_ceremony(done).ok()?;
             txn.system.push(Write::Put(put_seal(&*txn.view).ok()?));
+            if txn.supports(FormatGate::HOLDER_PROPOSALS).ok()? {
+                txn.replace_system_row(SystemKey::SealedAt, txn.wall_ms.to_be_bytes().to_vec())
+                    .ok()?;
+            }
             Some(txn)
         };
         if let Some(txn) = sealing()

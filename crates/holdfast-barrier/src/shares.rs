@@ -9,6 +9,7 @@ use crate::unseal::UnsealError;
 use holdfast_crypto::{Share, ShareCheck, ShareTextError};
 use holdfast_memory::SecretKey;
 use holdfast_types::NodeId;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use zeroize::Zeroizing;
 
@@ -19,6 +20,10 @@ pub(crate) type SetId = [u8; 16];
 pub(crate) struct ValidShare {
     pub(crate) share: Share,
     pub(crate) set: SetId,
+    /// Whether its holder has a name. Nobody else can withdraw such a share.
+    pub(crate) is_named: bool,
+    /// The nodes that it may unseal; empty for all.
+    pub(crate) nodes: BTreeSet<NodeId>,
 }
 
 impl ValidShare {
@@ -34,11 +39,15 @@ impl ValidShare {
     /// Checks a share.
     pub(crate) fn check(config: &SealConfig, share: Share) -> Result<Self, UnsealError> {
         let mut wrong = None;
-        for set in config.seals().map(|seal| &seal.shares) {
-            match set.check(&share) {
+        for seal in config.seals() {
+            match seal.shares.check(&share) {
                 ShareCheck::Member { .. } => {
-                    let set = set.set_id();
-                    return Ok(Self { share, set });
+                    return Ok(Self {
+                        share,
+                        set: seal.shares.set_id(),
+                        is_named: !seal.holders.is_empty(),
+                        nodes: BTreeSet::new(),
+                    });
                 }
                 ShareCheck::WrongBytes { index } => wrong = Some(index),
                 ShareCheck::Foreign { .. } => {}
@@ -59,8 +68,13 @@ impl ValidShare {
     fn duplicate(&self) -> Self {
         Self {
             share: self.share.duplicate(),
-            set: self.set,
+            nodes: self.nodes.clone(),
+            ..*self
         }
+    }
+
+    pub(crate) fn covers(&self, node: NodeId) -> bool {
+        self.nodes.is_empty() || self.nodes.contains(&node)
     }
 
     /// Identifies it without its bytes.
@@ -101,9 +115,19 @@ impl Collected {
         self.shares.iter().any(|held| held.valid.id() == valid.id())
     }
 
-    /// Adds a share. The same share again changes nothing.
+    /// Adds a share. The same share again only adds the nodes that it covers.
     pub(crate) fn add(&mut self, valid: ValidShare, from: Origin) {
-        if !self.contains(&valid) {
+        if let Some(known) = self
+            .shares
+            .iter_mut()
+            .find(|held| held.valid.id() == valid.id())
+        {
+            if known.valid.nodes.is_empty() || valid.nodes.is_empty() {
+                known.valid.nodes.clear();
+            } else {
+                known.valid.nodes.extend(valid.nodes);
+            }
+        } else {
             let mut participant = Participant::from(&valid);
             participant.given = Some((from.node, from.time_ms));
             self.shares.push(Held {
@@ -114,11 +138,11 @@ impl Collected {
         }
     }
 
-    /// Removes and returns the shares that came from an address.
+    /// Removes and returns the unnamed shares that came from an address.
     pub(crate) fn take_from(&mut self, address: Option<IpAddr>) -> Vec<ValidShare> {
-        let taken = self
-            .shares
-            .extract_if(.., |held| held.from.address == address);
+        let taken = self.shares.extract_if(.., |held| {
+            !held.valid.is_named && held.from.address == address
+        });
         taken.map(|held| held.valid).collect()
     }
 
@@ -128,10 +152,19 @@ impl Collected {
         self.shares.retain(|held| !is_given(held));
     }
 
+    pub(crate) fn remove_unnamed(&mut self) {
+        self.shares.retain(|held| held.valid.is_named);
+    }
+
     /// Copies of all shares.
     pub(crate) fn copies(&self) -> Vec<ValidShare> {
         let copy = |held: &Held| held.valid.duplicate();
         self.shares.iter().map(copy).collect()
+    }
+
+    /// Whose shares are here, of all sets.
+    pub(crate) fn everybody(&self) -> Vec<Participant> {
+        self.shares.iter().map(|held| held.participant).collect()
     }
 
     /// Whose shares of a set are here.
@@ -146,11 +179,10 @@ impl Collected {
         u8::try_from(count.count()).unwrap_or(u8::MAX)
     }
 
-    /// The set with the most shares here, and their number. Shares of different sets do not add up.
+    /// The set that is nearest to its threshold, and the number of its shares.
     pub(crate) fn leading<'a>(&self, config: &'a SealConfig) -> (&'a ShareSeal, u8) {
-        let active = (&config.active, self.count(&config.active));
-        let next = config.next.as_ref().map(|seal| (seal, self.count(seal)));
-        next.filter(|next| next.1 > active.1).unwrap_or(active)
+        let (seal, _) = config.nearest(&self.everybody());
+        (seal, self.count(seal))
     }
 
     /// Whether there are enough shares of one set.
@@ -179,30 +211,42 @@ impl Collected {
     }
 }
 
-/// Encodes shares for another node: `(length (1) ‖ share)*`.
-pub(crate) fn encode(shares: &[ValidShare]) -> Zeroizing<Vec<u8>> {
+/// Encodes the shares that cover another node: `(length (1) ‖ share ‖ (8 ‖ covered node (8))*)*`. Earlier releases skip
+/// the nodes as invalid shares.
+pub(crate) fn encode(shares: &[ValidShare], to: NodeId) -> Zeroizing<Vec<u8>> {
+    let length = shares.iter().map(|valid| 34 + 9 * valid.nodes.len()).sum();
     // Large enough from the start: a vector that grows leaves copies in memory.
-    let mut encoded = Zeroizing::new(Vec::with_capacity(shares.len() * 34));
-    for valid in shares {
+    let mut encoded = Zeroizing::new(Vec::with_capacity(length));
+    for valid in shares.iter().filter(|valid| valid.covers(to)) {
         let bytes = valid.share.to_bytes();
         encoded.push(u8::try_from(bytes.len()).expect("a share has at most 33 bytes"));
         encoded.extend_from_slice(&bytes);
+        for node in &valid.nodes {
+            encoded.push(8);
+            encoded.extend(node.0.to_be_bytes());
+        }
     }
     encoded
 }
 
 /// The valid ones of encoded shares.
 pub(crate) fn decode(config: &SealConfig, mut encoded: &[u8]) -> Vec<ValidShare> {
-    let mut shares = Vec::new();
+    let mut shares: Vec<Option<ValidShare>> = Vec::new();
     while let Some((length, rest)) = encoded.split_first()
         && let Some((bytes, rest)) = rest.split_at_checked(usize::from(*length))
-        && shares.len() < SHARES_MAX
+        && shares.len() <= SHARES_MAX
     {
-        let share = Share::from_bytes(bytes).ok();
-        shares.extend(share.and_then(|share| ValidShare::check(config, share).ok()));
+        if let Ok(node) = bytes.try_into() {
+            if let Some(Some(last)) = shares.last_mut() {
+                last.nodes.insert(NodeId(u64::from_be_bytes(node)));
+            }
+        } else {
+            let share = Share::from_bytes(bytes).ok();
+            shares.push(share.and_then(|share| ValidShare::check(config, share).ok()));
+        }
         encoded = rest;
     }
-    shares
+    shares.into_iter().take(SHARES_MAX).flatten().collect()
 }
 
 /// Maximum number of Shamir shares per message between nodes, which is two full sets.

@@ -255,6 +255,7 @@ fn write(txn: &mut Txn, done: Option<Completed>, used: Option<&Used>) -> Result<
     if let Some(used) = used {
         activate_used_set(txn, used.set)?;
         txn.record_unsealing(used)?;
+        txn.key_admin().lift_manual_seal()?;
     }
     Ok(())
 }

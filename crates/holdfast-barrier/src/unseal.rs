@@ -3,7 +3,8 @@
 //! A valid share given to any node also goes to the others (see [`crate::peers`]). Each node rebuilds the keys itself.
 //!
 //! Submitting a share needs no token, and neither does a reset. So that nobody can keep a cluster sealed with resets, one
-//! removes only the shares that came from the same address, unless it contains a valid share itself.
+//! removes only the shares that came from the same address, unless it contains a valid share itself. The share of a named
+//! holder is removed only by a reset with that share.
 
 use crate::barrier::Barrier;
 use crate::open::OpenKeys;
@@ -16,6 +17,7 @@ use holdfast_crypto::Keyring;
 use holdfast_machine::{StorageFault, SystemKey, View};
 use holdfast_memory::SecretKey;
 use holdfast_types::NodeId;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -101,6 +103,13 @@ impl Attempt {
     pub(crate) fn clear(&mut self) {
         *self = Self::default();
     }
+
+    pub(crate) fn remove_unnamed(&mut self) {
+        self.collected.remove_unnamed();
+        if self.collected.is_empty() {
+            self.clear();
+        }
+    }
 }
 
 /// How long unsealing waits to learn of a manual seal that this node has not applied yet.
@@ -121,9 +130,25 @@ impl Barrier {
         text: &str,
         from: Option<IpAddr>,
     ) -> Result<SealStatus, UnsealError> {
+        self.submit_share_for(text, from, BTreeSet::new()).await
+    }
+
+    /// Like [`Self::submit_share`]. Unless `nodes` is empty, no other node keeps the share or gets it from a peer.
+    ///
+    /// # Errors
+    /// As [`Self::submit_share`].
+    pub async fn submit_share_for(
+        &self,
+        text: &str,
+        from: Option<IpAddr>,
+        nodes: BTreeSet<NodeId>,
+    ) -> Result<SealStatus, UnsealError> {
         let config = self.config()?.ok_or(UnsealError::Uninitialized)?;
         // An invalid share causes no traffic between nodes, because anyone can submit one.
-        let share = ValidShare::parse(&config, text)?;
+        let share = ValidShare {
+            nodes,
+            ..ValidShare::parse(&config, text)?
+        };
         let was_sealed = self.is_sealed();
         // Other nodes may lack it, so it is passed on all the same.
         let repeated = self.attempt.lock().collected.contains(&share);
@@ -166,6 +191,7 @@ impl Barrier {
         from: Origin,
     ) -> Result<Given, StorageFault> {
         let sealed_at = last_seal(&*self.replica().view()?)?;
+        let own = self.replica().status().node;
         let mut attempt = self.attempt.lock();
         // Checked under the lock: unsealing takes the shares and installs the keys under it.
         if !self.is_sealed() {
@@ -178,10 +204,12 @@ impl Barrier {
             attempt.nonce = self.new_nonce();
             attempt.sealed_at = sealed_at;
         }
-        for share in shares {
+        let (kept, mut shares): (Vec<_>, Vec<_>) =
+            shares.into_iter().partition(|share| share.covers(own));
+        for share in kept {
             attempt.collected.add(share, from);
         }
-        let shares = attempt.collected.copies();
+        shares.extend(attempt.collected.copies());
         Ok(Given::to_unseal(shares, attempt.sealed_at))
     }
 
@@ -202,7 +230,7 @@ impl Barrier {
         Ok(())
     }
 
-    /// Forgets the shares that came from an address, or all if a valid share is given, which is not counted.
+    /// Forgets the unnamed shares that came from an address, or all of them if one is given. A named share withdraws itself.
     ///
     /// # Errors
     /// When the given share is not valid.
@@ -215,8 +243,14 @@ impl Barrier {
         let (shares, change) = if let Some(share) = share {
             let config = self.config()?.ok_or(UnsealError::Uninitialized)?;
             let share = ValidShare::parse(&config, share)?;
-            self.attempt.lock().clear();
-            (vec![share], Change::Clear)
+            let (mut attempt, shares) = (self.attempt.lock(), vec![share]);
+            if shares[0].is_named {
+                attempt.collected.remove(&shares);
+                (shares, Change::Remove)
+            } else {
+                attempt.remove_unnamed();
+                (shares, Change::Clear)
+            }
         } else {
             let taken = self.attempt.lock().collected.take_from(from);
             (taken, Change::Remove)
@@ -320,17 +354,10 @@ impl Barrier {
         }
     }
 
-    /// Whose shares this node has to unseal itself.
-    ///
-    /// # Errors
-    /// When the disk fails.
-    pub fn unseal_participants(&self) -> Result<Vec<Participant>, StorageFault> {
-        let Some(config) = self.config()? else {
-            return Ok(Vec::new());
-        };
-        let attempt = self.attempt.lock();
-        let (seal, _) = attempt.collected.leading(&config);
-        Ok(attempt.collected.participants(seal.shares.set_id()))
+    /// Whose shares this node has to unseal itself, of all sets.
+    #[must_use]
+    pub fn unseal_participants(&self) -> Vec<Participant> {
+        self.attempt.lock().collected.everybody()
     }
 
     pub(crate) fn new_nonce(&self) -> String {

@@ -210,4 +210,9 @@ impl FormatGate {
 
     /// A schedule archives the log, and an unseal checks the MACs of a restored archive.
     pub const CONTINUOUS_BACKUP: Self = Self::since(16);
+
+    /// Each named key holder has proposals of their own, a seal has a time, and the holders have an address.
+    pub const HOLDER_PROPOSALS: Self = Self::since(17);
+    /// The cluster CA and the audit key can be rotated, and a restore notes the keys that it revives.
+    pub const TRUST_ROTATION: Self = Self::since(17);
 }

@@ -43,6 +43,8 @@ pub enum SystemKey {
     Carried,
     /// Index of the last manual seal after which key holders have unsealed a node, authenticated by the barrier.
     SealLifted,
+    /// The date of the manual seal that was written with this row: milliseconds, 8 bytes, big endian.
+    SealedAt,
     /// A node's record: identity of its data directory, addresses, region.
     Node(u64),
     /// The last recovery from the loss of a majority.
@@ -87,6 +89,7 @@ impl SystemKey {
             Self::NextRootKeys => key.extend_from_slice(b"next-root-keys"),
             Self::Carried => key.extend_from_slice(b"carried"),
             Self::SealLifted => key.extend_from_slice(b"seal-lifted"),
+            Self::SealedAt => key.extend_from_slice(b"sealed-at"),
             Self::Node(id) => {
                 key.extend_from_slice(b"node/");
                 key.extend_from_slice(&id.to_be_bytes());

@@ -11,9 +11,12 @@
 
 use crate::barrier::Barrier;
 use crate::environment::Entropy;
+use crate::key_admin::KeyAdmin;
 use crate::open::OpenKeys;
-use crate::seal::{SealConfig, last_seal, seal_epoch};
+use crate::seal::{SealConfig, last_seal};
+use crate::txn::TxnError;
 use crate::wraps::Wraps;
+use holdfast_crypto::Keyring;
 use holdfast_crypto::unwrap_key;
 use holdfast_machine::{
     BoxFuture, Command, Key, Outcome, ProposeError, Put, StorageFault, SystemKey, Transaction,
@@ -195,9 +198,9 @@ pub(crate) fn is_sealed_by_hand(view: &dyn View) -> Result<bool, StorageFault> {
 
 /// The record that a manual seal was lifted: its index and a keyed hash of it. Hosts without keys can write system rows too, but
 /// must not lift a seal.
-fn lifted_record(keys: &OpenKeys, sealed_at: u64) -> Vec<u8> {
+pub(crate) fn lifted_record(keyring: &Keyring, sealed_at: u64) -> Vec<u8> {
     let index = sealed_at.to_be_bytes();
-    let audit_key = keys.keyring.audit_key().expose();
+    let audit_key = keyring.audit_key().expose();
     let key = Zeroizing::new(blake3::derive_key("holdfast lifted seal v1", audit_key));
     let tag = blake3::keyed_hash(&key, &index);
     [&index[..], tag.as_bytes()].concat()
@@ -207,8 +210,22 @@ fn lifted_record(keys: &OpenKeys, sealed_at: u64) -> Vec<u8> {
 fn is_lifted(view: &dyn View, keys: &OpenKeys) -> Result<bool, StorageFault> {
     let sealed_at = last_seal(view)?;
     let row = view.get(&SystemKey::SealLifted.to_bytes())?;
-    let expected = lifted_record(keys, sealed_at);
+    let expected = lifted_record(&keys.keyring, sealed_at);
     Ok(sealed_at == 0 || row.is_some_and(|row| bool::from(row.value.ct_eq(&expected))))
+}
+
+impl KeyAdmin<'_> {
+    /// Records that the last manual seal is over. The keys of this transaction prove it.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn lift_manual_seal(&mut self) -> Result<(), TxnError> {
+        if is_lifted(&*self.view, &self.keys)? {
+            return Ok(());
+        }
+        let record = lifted_record(&self.keys.keyring, last_seal(&*self.view)?);
+        self.replace_system_row(SystemKey::SealLifted, record)
+    }
 }
 
 /// Waits for an answer of a system for a limited time.
@@ -247,7 +264,7 @@ impl Barrier {
         loop {
             let done = if self.is_sealed() {
                 checked_at = None;
-                self.unseal_automatically().await
+                self.unseal_automatically().await.map_err(TxnError::from)
             } else {
                 let stored = self.encrypted_seal_keys();
                 if checked_at.is_none_or(|at| at.elapsed() >= CHECK_PERIOD) {
@@ -378,28 +395,13 @@ impl Barrier {
     }
 
     /// Records that key holders have unsealed a node after the last manual seal: this one.
-    async fn lift_manual_seal(&self) -> Result<(), StorageFault> {
-        let Some(keys) = self.open_keys() else {
+    async fn lift_manual_seal(&self) -> Result<(), TxnError> {
+        let Ok(mut txn) = self.begin_local() else {
             return Ok(());
         };
-        let view = self.replica().view()?;
-        let (_, epoch_written_at) = seal_epoch(&*view)?;
-        if keys.epoch_written_at != epoch_written_at || is_lifted(&*view, &keys)? {
-            return Ok(());
-        }
-        let key = SystemKey::SealLifted.to_bytes();
-        let row = view.get(&key)?;
-        let put = Put {
-            key,
-            replaces: row.map_or(0, |row| row.written_at),
-            value: lifted_record(&keys, last_seal(&*view)?),
-        };
-        let unchanged = vec![(SystemKey::SealEpoch.to_bytes(), epoch_written_at)];
-        let index = view.position().index;
-        drop(view);
+        txn.key_admin().lift_manual_seal()?;
         // If it fails, the next round tries again; another node may have recorded it.
-        let proposed = self.propose_put(index, unchanged, put, LIFT_TIME).await;
-        if matches!(proposed, Ok(Outcome::Applied { .. })) {
+        if txn.has_writes() && self.commit(txn, LIFT_TIME).await.is_ok() {
             tracing::info!("manual seal lifted: nodes can unseal themselves again");
         }
         Ok(())

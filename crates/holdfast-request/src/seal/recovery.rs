@@ -1,11 +1,12 @@
 //! Recovery from a loss of quorum. There is no leader, so tokens cannot be checked: key holders
 //! authorize it.
 
-use super::ceremonies::shown_participants;
+use super::ceremonies::with_progress;
 use super::holders::relay;
+use super::recipients::initialized;
 use crate::base::Base;
 use crate::base::request::Request;
-use holdfast_barrier::{Approved, Barrier, Completed, UnsealError};
+use holdfast_barrier::{Approved, Barrier, Completed, Participant, UnsealError};
 use holdfast_contract::{Fields, Refusal, Reply};
 use holdfast_machine::{RecoveryMember, RecoveryPlan};
 use holdfast_types::{NodeId, rfc3339};
@@ -17,16 +18,19 @@ pub(crate) fn recovery_plan(base: &Base) -> Result<Reply, Refusal> {
     let approved = base.barrier.recovery_approvals(&plan.id);
     let approved = approved.map_err(|why| not_approved(base, &why))?;
     let members: Vec<Json> = plan.members.iter().map(shown_member).collect();
-    Ok(Reply::bare(json!({
+    let shown = json!({
         "plan": plan.id,
         "node_id": plan.node.0,
         "last_index": plan.last_index,
         "last_time": rfc3339(base.clock_status()?.calendar.date(plan.time_ms)),
         "members": members,
         "approvals": approved.count,
-        "required": approved.required,
-        "participants": shown_participants(&base.barrier.recovery_participants(&plan.id)),
-    })))
+    });
+    Ok(Reply::bare(with_progress(
+        shown,
+        &initialized(base)?,
+        &base.barrier.recovery_participants(&plan.id),
+    )))
 }
 
 pub(crate) async fn recover(
@@ -56,14 +60,21 @@ pub(crate) async fn recover(
     let approved = base.barrier.approve_recovery(&plan.id, share);
     let approved = approved.map_err(|why| not_approved(base, &why))?;
     if approved.is_enough() {
+        let (_, participants) =
+            initialized(base)?.nearest(&base.barrier.recovery_participants(&plan.id));
         let recovered = replica.recover(plan.id.clone()).await;
         recovered.map_err(Refusal::Unavailable)?;
-        record_recovery(&base.barrier, &plan, approved.required).await;
+        record_recovery(&base.barrier, &plan, approved.required, participants).await;
     }
     Ok(Reply::bare(progress(approved)))
 }
 
-async fn record_recovery(barrier: &Barrier, plan: &RecoveryPlan, required: u8) {
+async fn record_recovery(
+    barrier: &Barrier,
+    plan: &RecoveryPlan,
+    required: u8,
+    participants: Vec<Participant>,
+) {
     let members = |stay: bool| {
         let members = plan.members.iter().filter(|member| member.stays == stay);
         members.map(|member| member.id.0).collect::<Vec<u64>>()
@@ -77,7 +88,7 @@ async fn record_recovery(barrier: &Barrier, plan: &RecoveryPlan, required: u8) {
         ceremony: json!({ "kind": "recover", "id": plan.id }).to_string(),
         result: result.to_string(),
         required,
-        participants: barrier.recovery_participants(&plan.id),
+        participants,
     };
     barrier.record_completed(done).await;
 }

@@ -93,9 +93,10 @@ pub(crate) static ROUTES: &[Route] = &[
             Field::new(
                 "reset",
                 FieldKind::Boolean,
-                "Discard the shares submitted from this address, or all if `key` is a valid share.",
+                "Discard the shares submitted from this address, or all if `key` is a valid share. That of a named holder is discarded only if it is `key`.",
             )
             .public(),
+            Field::new("nodes", FieldKind::IntegerList, "IDs of the only nodes that this share may unseal; all by default.").public(),
             Field::refused("migrate", FieldKind::Boolean, "false", "Add and remove auto-unseal seals at `sys/auto-unseal`.").public(),
         ],
         Guard::Open,

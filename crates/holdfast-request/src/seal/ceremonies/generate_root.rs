@@ -2,9 +2,11 @@
 //!
 //! Vault's clients read the top level of the responses, and those of OpenBao `data`.
 
-use super::{cannot_encrypt, ended, in_progress, transcripts};
+use super::proposals::CeremonyActor;
+use super::{cannot_encrypt, ended, transcripts};
 use super::{check_open, commit_ceremony, contribute, has_first_share};
 use crate::base::Base;
+use crate::base::request::Request;
 use crate::base::transactions::DEADLINE;
 use crate::seal::recipients;
 use base64::Engine;
@@ -26,8 +28,11 @@ const TTL_S_DEFAULT: u64 = 60 * 60;
 const TTL_S_MAX: u64 = 24 * 60 * 60;
 
 pub(super) fn root_status(base: &Base) -> Result<Reply, Refusal> {
-    let open = Ceremony::find(&mut base.begin_local()?, KIND)?;
-    Ok(Reply::doubled(shown_root(&base.barrier, open.as_deref())))
+    let open = Ceremony::open(&mut base.begin_local()?, KIND)?;
+    Ok(Reply::doubled(shown_root(
+        &base.barrier,
+        open.first().map(AsRef::as_ref),
+    )))
 }
 
 fn shown_root(barrier: &Barrier, open: Option<&Ceremony>) -> Json {
@@ -55,7 +60,7 @@ fn shown_root(barrier: &Barrier, open: Option<&Ceremony>) -> Json {
 pub(super) async fn start_root(
     base: &Base,
     fields: &Fields,
-    from: Option<IpAddr>,
+    request: &Request,
 ) -> Result<Reply, Refusal> {
     let given = fields.text("otp").unwrap_or_default();
     let recipient = fields.text("pgp_key").unwrap_or_default();
@@ -75,12 +80,9 @@ pub(super) async fn start_root(
         return Err(Refusal::field("ttl", "must be at least 1s and at most 24h"));
     }
     let has_share = has_first_share(base, fields)?;
-    let mut nonce = String::new();
+    let mut started = None;
     let mut made = Zeroizing::new(String::new());
     commit_ceremony(base, |txn| {
-        if Ceremony::find(txn, KIND)?.is_some() {
-            return Err(in_progress());
-        }
         if given.is_empty() && recipient.is_empty() {
             *made = random_text(txn);
         }
@@ -95,38 +97,21 @@ pub(super) async fn start_root(
             fingerprint: fingerprint.clone().unwrap_or_default(),
             ttl_s,
         };
-        let started = Ceremony::new(txn, task);
-        nonce = started.nonce();
-        Ok(started.store(txn)?)
-    })
-    .await?;
-    tracing::warn!("root token generation started");
-    let mut shown = if has_share {
-        let contribution = contribute(base, KIND, &nonce, fields, from).await?;
-        after_root_share(base, contribution).await?
-    } else {
-        let open = Ceremony::find(&mut base.begin_local()?, KIND)?;
-        shown_root(&base.barrier, open.as_deref())
-    };
-    shown["otp"] = Json::from(made.as_str());
-    Ok(Reply::doubled(shown))
-}
-
-pub(super) async fn cancel_root(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
-    commit_ceremony(base, |txn| {
-        if let Some(open) = Ceremony::find(txn, KIND)? {
-            open.end(txn)?;
-            transcripts::record_cancellation(
-                txn,
-                &base.barrier,
-                fields,
-                &transcripts::describe(&open),
-            )?;
-        }
+        let ceremony = Ceremony::new(txn, task);
+        started = Some(CeremonyActor::of(base, txn, fields, request)?.start(txn, ceremony)?);
         Ok(())
     })
     .await?;
-    Ok(Reply::none())
+    tracing::warn!("root token generation started");
+    let mut shown = if has_share && let Some(started) = &started {
+        let contribution =
+            contribute(base, KIND, &started.nonce(), fields, request.client.ip()).await?;
+        after_root_share(base, contribution).await?
+    } else {
+        shown_root(&base.barrier, started.as_ref())
+    };
+    shown["otp"] = Json::from(made.as_str());
+    Ok(Reply::doubled(shown))
 }
 
 pub(super) async fn update_root(
@@ -147,7 +132,9 @@ pub(super) async fn update_root(
 /// The nonce ensures that the share then goes to the ceremony that was checked.
 async fn check_otp(base: &Base, nonce: &str, given: &str) -> Result<(), Refusal> {
     let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
-    let open = Ceremony::find(&mut txn, KIND)?.filter(|open| open.nonce() == nonce);
+    let open = Ceremony::open(&mut txn, KIND)?
+        .into_iter()
+        .find(|open| open.nonce() == nonce);
     let open = open.ok_or_else(|| Refusal::field("nonce", "is not that of a pending attempt"))?;
     match &open.task {
         Task::GenerateRoot { otp, .. } if otp.as_bytes().ct_eq(given.as_bytes()).into() => Ok(()),
@@ -178,7 +165,7 @@ async fn after_root_share(base: &Base, contribution: Contribution) -> Result<Jso
     let recipient = recipients::parse("pgp_key", recipient)?;
     let mut encoded = Zeroizing::new(String::new());
     commit_ceremony(base, |txn| {
-        if !ceremony.end(txn)? {
+        if !contribution.conclude(txn)? {
             return Err(ended());
         }
         let token = holdfast_access::create_expiring_root_token(txn, *ttl_s)?;

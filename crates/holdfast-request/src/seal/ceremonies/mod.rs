@@ -1,7 +1,9 @@
 //! Actions of key holders: unseal the cluster, create a root token, replace the shares.
 
 mod generate_root;
+mod outcomes;
 mod pending;
+mod proposals;
 mod rekey;
 pub(crate) mod routes;
 mod transcripts;
@@ -19,8 +21,9 @@ use holdfast_types::NamespaceId;
 use std::net::IpAddr;
 
 pub(crate) use generate_root::xor;
+pub(crate) use outcomes::CeremonyOutcome;
 pub(crate) use pending::{has_leader, own_progress, pending};
-pub(crate) use transcripts::{new_shares, read as read_transcripts, shown_participants};
+pub(crate) use transcripts::{new_shares, read as read_transcripts, with_progress};
 pub(crate) use unseal::refused_share;
 
 /// Runs an action. The caller has checked the route's guard. Where that is open, a share authorises the action.
@@ -32,6 +35,7 @@ pub(crate) async fn act_in_ceremony(
 ) -> Result<Reply, Refusal> {
     let (base, from) = (host.base(), request.client.ip());
     let nonce = || fields.text("nonce").unwrap_or_default();
+    let withdraws = || fields.boolean("withdraw") == Some(true);
     match action {
         CeremonyAction::Pending => pending(host).await.map(Reply::bare),
         CeremonyAction::Challenge => requests::challenge(base),
@@ -39,15 +43,25 @@ pub(crate) async fn act_in_ceremony(
         CeremonyAction::Prove => Box::pin(custody::prove(base, fields, request)).await,
         CeremonyAction::Unseal => unseal::unseal(base, fields, from).await,
         CeremonyAction::RootStatus => generate_root::root_status(base),
-        CeremonyAction::RootStart => generate_root::start_root(base, fields, from).await,
-        CeremonyAction::RootCancel => generate_root::cancel_root(base, fields).await,
+        CeremonyAction::RootStart => generate_root::start_root(base, fields, request).await,
+        CeremonyAction::RootCancel => {
+            proposals::cancel(base, CeremonyKind::GenerateRoot, fields, request).await
+        }
+        CeremonyAction::RootUpdate if withdraws() => {
+            proposals::withdraw(base, CeremonyKind::GenerateRoot, fields).await
+        }
         CeremonyAction::RootUpdate => generate_root::update_root(base, nonce(), fields, from).await,
         CeremonyAction::RekeyStatus => rekey::rekey_status(base),
-        CeremonyAction::RekeyStart => rekey::start_rekey(base, fields, from).await,
-        CeremonyAction::RekeyCancel => rekey::cancel_rekey(base, fields).await,
+        CeremonyAction::RekeyStart => rekey::start_rekey(base, fields, request).await,
+        CeremonyAction::RekeyCancel => {
+            proposals::cancel(base, CeremonyKind::Rekey, fields, request).await
+        }
+        CeremonyAction::RekeyUpdate if withdraws() => {
+            proposals::withdraw(base, CeremonyKind::Rekey, fields).await
+        }
         CeremonyAction::RekeyUpdate => rekey::update_rekey(base, nonce(), fields, from).await,
         CeremonyAction::VerifyStatus => rekey::verify_status(base),
-        CeremonyAction::VerifyRestart => rekey::restart_verify(base).await,
+        CeremonyAction::VerifyRestart => rekey::restart_verify(base, fields, request).await,
         CeremonyAction::VerifyUpdate => rekey::update_verify(base, fields).await,
     }
 }
@@ -76,20 +90,25 @@ async fn contribute(
     let share = fields.text("key");
     let share = share.ok_or_else(|| Refusal::field("key", "is required"))?;
     let contributed = base.barrier.contribute(kind, nonce, share, from).await;
-    contributed.map_err(|why| match why {
+    contributed.map_err(|why| not_contributed(base, why))
+}
+
+fn not_contributed(base: &Base, why: CeremonyError) -> Refusal {
+    match why {
         CeremonyError::Share(why) => refused_share(base, why),
         CeremonyError::Begin(why) => base.not_begun(why, Freshness::Stale),
         CeremonyError::Txn(why) => why.into(),
-        CeremonyError::None | CeremonyError::Nonce => Refusal::Invalid(why.to_string()),
-    })
+        CeremonyError::None | CeremonyError::Nonce | CeremonyError::Ambiguous => {
+            Refusal::Invalid(why.to_string())
+        }
+    }
 }
 
 /// Fails if a ceremony has ended. Nodes forget its shares then, so what they know of it may only be told if this succeeds
 /// afterwards.
 async fn check_open(base: &Base, ceremony: &Ceremony) -> Result<(), Refusal> {
     let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
-    let open = Ceremony::find(&mut txn, ceremony.kind())?;
-    if open.is_some_and(|open| open.id == ceremony.id) {
+    if ceremony.is_open(&mut txn)? {
         return Ok(());
     }
     Err(ended())
@@ -105,10 +124,6 @@ pub(crate) async fn commit_ceremony(
 
 fn cannot_encrypt(field: &str, why: EncryptError) -> Refusal {
     Refusal::field(field, &why.to_string())
-}
-
-fn in_progress() -> Refusal {
-    Refusal::Invalid("it is already in progress; submit shares, or cancel it first".to_owned())
 }
 
 fn ended() -> Refusal {

@@ -1,10 +1,12 @@
 //! `sys/ceremonies`: the ceremonies that wait for key holders.
 
-use super::transcripts::{describe, describe_verification, shown_participants};
+use super::outcomes::CeremonyOutcome;
+use super::proposals::has_proposals;
+use super::transcripts::{describe, describe_verification, shown_participants, with_progress};
 use crate::base::Base;
 use crate::seal::holders::relay::CeremonyHost;
 use crate::seal::recovery::recovery_plan;
-use holdfast_barrier::{Barrier, Ceremony, CeremonyKind, Txn, UNSEAL, Verification};
+use holdfast_barrier::{Barrier, Ceremony, CeremonyKind, SealCause, Txn, UNSEAL, Verification};
 use holdfast_contract::Refusal;
 use holdfast_readiness::health::SILENT_MS;
 use holdfast_types::rfc3339;
@@ -24,10 +26,54 @@ pub(crate) fn has_leader(barrier: &Barrier) -> bool {
 
 /// What only this node may know: the shares that it has for unsealing, and its plan for a recovery.
 pub(crate) fn own_progress(base: &Base) -> Result<Json, Refusal> {
-    let given = base.barrier.unseal_participants();
-    let given = given.map_err(|why| base.fault(&why))?;
     let plan = recovery_plan(base).ok().and_then(|plan| plan.data);
-    Ok(json!({ "unseal": shown_participants(&given), "recovery": plan }))
+    let mut shown = json!({ "recovery": plan });
+    if let Some(config) = base.barrier.config().map_err(|why| base.fault(&why))? {
+        shown = with_progress(shown, &config, &base.barrier.unseal_participants());
+        // The name under which nodes of all releases read it.
+        shown["unseal"] = shown["participants"].take();
+    }
+    Ok(shown)
+}
+
+/// `progress` has [`own_progress`] of each node that has answered.
+fn pending_unseal(
+    base: &Base,
+    sealed: &[u64],
+    progress: &[Json],
+    threshold: u8,
+) -> Result<Json, Refusal> {
+    let count = |list: &Json| list.as_array().map_or(0, Vec::len);
+    let furthest = progress
+        .iter()
+        .max_by_key(|one| (count(&one["unseal"]), count(&one["all_participants"])))
+        .unwrap_or(&Json::Null);
+    let (cause, date) = match base.barrier.seal_cause().map_err(|why| base.fault(&why))? {
+        SealCause::Start => ("start", None),
+        SealCause::Operator(date) => ("seal", date),
+        SealCause::Restore(date) => ("restore", Some(date)),
+    };
+    // An approval also covers the members that are still starting, or whose seal this node has not heard of yet.
+    let (replica, unavailable) = (
+        base.barrier.replica().status(),
+        unavailable_nodes(&base.barrier),
+    );
+    let covered = replica.members.iter().filter(|one| {
+        sealed.contains(&one.id.0)
+            || one.id != replica.node
+                && !one.quarantined
+                && (cause != "start" || one.sealed.is_none() || unavailable.contains(&one.id.0))
+    });
+    Ok(json!({
+            "ceremony": serde_json::from_str::<Json>(UNSEAL).unwrap_or_default(),
+            "sealed_nodes": sealed,
+            "nodes": covered.map(|one| one.id.0).collect::<Json>(),
+            "cause": cause,
+            "sealed_at": date.map(rfc3339),
+            "required": furthest["required"].as_u64().unwrap_or(threshold.into()),
+            "participants": furthest["unseal"],
+            "all_participants": furthest["all_participants"],
+    }))
 }
 
 /// Anyone may see it, so it has numbers of shares but no names of their holders.
@@ -48,18 +94,13 @@ pub(crate) async fn pending(host: &dyn CeremonyHost) -> Result<Json, Refusal> {
     let mut pending = Vec::new();
     let sealed = sealed_nodes(&base.barrier, status.sealed);
     if status.initialized && !sealed.is_empty() {
-        let given = progress.iter().filter_map(|one| one["unseal"].as_array());
-        pending.push(json!({
-            "ceremony": serde_json::from_str::<Json>(UNSEAL).unwrap_or_default(),
-            "sealed_nodes": sealed,
-            "required": status.threshold,
-            "participants": given.max_by_key(|given| given.len()),
-        }));
+        pending.push(pending_unseal(base, &sealed, &progress, status.threshold)?);
     }
-    let mut ended = Vec::new();
+    let (mut ended, mut outcomes, mut proposals) = (Vec::new(), Vec::new(), false);
     if !status.sealed {
         let mut txn = base.begin_local()?;
         add_open(&base.barrier, &mut txn, &mut pending)?;
+        (outcomes, proposals) = (CeremonyOutcome::latest(&mut txn)?, has_proposals(&mut txn)?);
         let transcripts = txn.transcripts()?;
         let newest = transcripts.iter().rev();
         let ids = newest.filter_map(|transcript| {
@@ -81,7 +122,9 @@ pub(crate) async fn pending(host: &dyn CeremonyHost) -> Result<Json, Refusal> {
     let mut displayed = json!({
         "cluster_id": cluster,
         "cluster_name": name,
-        "named": config.is_some_and(|config| config.seals().any(|seal| !seal.holders.is_empty())),
+        "named": config.is_some_and(|config| config.is_named()),
+        "proposals": proposals,
+        "outcomes": outcomes.iter().map(|one| one.shown(false)).collect::<Json>(),
         "recovery": plans.max_by_key(|plan| (plan["approvals"].as_u64(), plan["node_id"].as_u64())),
     });
     if status.initialized && status.sealed {
@@ -114,18 +157,16 @@ fn sealed_nodes(barrier: &Barrier, own: bool) -> Vec<u64> {
 
 /// Adds the open ceremonies and the verification of new shares.
 fn add_open(barrier: &Barrier, txn: &mut Txn, pending: &mut Vec<Json>) -> Result<(), Refusal> {
-    for kind in [CeremonyKind::Rekey, CeremonyKind::GenerateRoot] {
-        let Some(open) = Ceremony::find(txn, kind)? else {
-            continue;
-        };
-        let participants = barrier.ceremony_participants(&open);
-        let (participants, required) = participants.unwrap_or_default();
-        pending.push(json!({
-            "ceremony": describe(&open),
-            "required": required,
-            "participants": shown_participants(&participants),
-            "expires": rfc3339(txn.date(open.expires_ms)),
-        }));
+    let config = txn.trusted_seal_config()?;
+    for kind in CeremonyKind::ALL {
+        for open in Ceremony::open(txn, kind)? {
+            let shown = json!({ "ceremony": describe(&open), "expires": rfc3339(txn.date(open.expires_ms)) });
+            pending.push(with_progress(
+                shown,
+                &config,
+                &barrier.ceremony_participants(&open),
+            ));
+        }
     }
     let verification = Verification::find(txn)?;
     if let Some(verification) = verification.filter(|verification| verification.required) {

@@ -1,13 +1,15 @@
 //! `sys/rekey`: a quorum of key holders replaces the shares.
 
-use super::{cannot_encrypt, ended, in_progress, transcripts};
+use super::proposals::{CeremonyActor, supersede};
+use super::{cannot_encrypt, ended, transcripts};
 use super::{check_open, commit_ceremony, contribute, has_first_share, unseal};
 use crate::base::Base;
+use crate::base::request::Request;
 use crate::seal::holders::naming::NewHolders;
 use crate::seal::recipients::{self, ShownShares};
 use holdfast_barrier::{
     Barrier, Ceremony, CeremonyKind, Contribution, NewShares, RekeyError, ShareBackup, Shown, Task,
-    Txn, Verification, create_next_shares, discard_next_shares, show_share,
+    Txn, Verification, create_next_shares, show_share,
 };
 use holdfast_contract::{Fields, Refusal, Reply};
 use holdfast_recipients::Recipient;
@@ -15,14 +17,16 @@ use serde_json::{Value as Json, json};
 use std::net::IpAddr;
 
 const KIND: CeremonyKind = CeremonyKind::Rekey;
+const UNVERIFIED: &str =
+    "the new shares of the last rekey are not verified yet; verify them, or cancel it first";
 
 pub(super) fn rekey_status(base: &Base) -> Result<Reply, Refusal> {
     let mut txn = base.begin_local()?;
-    let open = Ceremony::find(&mut txn, KIND)?;
+    let open = Ceremony::open(&mut txn, KIND)?;
     let verification = Verification::find(&mut txn)?;
     Ok(Reply::bare(shown_rekey(
         &base.barrier,
-        open.as_deref(),
+        open.first().map(AsRef::as_ref),
         verification.as_deref(),
     )))
 }
@@ -66,49 +70,31 @@ fn shown_rekey(
 pub(super) async fn start_rekey(
     base: &Base,
     fields: &Fields,
-    from: Option<IpAddr>,
+    request: &Request,
 ) -> Result<Reply, Refusal> {
     let has_share = has_first_share(base, fields)?;
-    let mut nonce = String::new();
+    let mut started = None;
     commit_ceremony(base, |txn| {
-        let started = requested(txn, fields)?;
-        if Ceremony::find(txn, KIND)?.is_some() {
-            return Err(in_progress());
+        let (ceremony, actor) = (
+            requested(txn, fields)?,
+            CeremonyActor::of(base, txn, fields, request)?,
+        );
+        if !actor.has_proposals && Verification::find(txn)?.is_some_and(|open| open.required) {
+            return Err(Refusal::Invalid(UNVERIFIED.to_owned()));
         }
-        if Verification::find(txn)?.is_some_and(|verification| verification.required) {
-            let text = "the new shares of the last rekey are not verified yet; verify them, or cancel it first";
-            return Err(Refusal::Invalid(text.to_owned()));
-        }
-        nonce = started.nonce();
-        Ok(started.store(txn)?)
-    })
-    .await?;
-    tracing::warn!("rekey started");
-    if has_share {
-        return update_rekey(base, &nonce, fields, from).await;
-    }
-    rekey_status(base)
-}
-
-pub(super) async fn cancel_rekey(base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
-    commit_ceremony(base, |txn| {
-        if let Some(open) = Ceremony::find(txn, KIND)? {
-            open.end(txn)?;
-            transcripts::record_cancellation(
-                txn,
-                &base.barrier,
-                fields,
-                &transcripts::describe(&open),
-            )?;
-        } else if let Some(open) = Verification::find(txn)?.filter(|open| open.required) {
-            discard_next_shares(&mut txn.key_admin())?;
-            let cancelled = transcripts::describe_verification(&open);
-            transcripts::record_cancellation(txn, &base.barrier, fields, &cancelled)?;
-        }
+        started = Some(actor.start(txn, ceremony)?);
         Ok(())
     })
     .await?;
-    Ok(Reply::none())
+    tracing::warn!("rekey started");
+    if has_share && let Some(started) = &started {
+        return update_rekey(base, &started.nonce(), fields, request.client.ip()).await;
+    }
+    Ok(Reply::bare(shown_rekey(
+        &base.barrier,
+        started.as_ref(),
+        None,
+    )))
 }
 
 pub(super) async fn update_rekey(
@@ -157,8 +143,16 @@ async fn replace_shares(
     let recipients = recipients::parse_all("pgp_keys", &new.recipients)?;
     let mut result = None;
     commit_ceremony(base, |txn| {
-        if !contribution.ceremony.end(txn)? {
+        if !contribution.conclude(txn)? {
             return Err(ended());
+        }
+        supersede(txn, |other| other.kind() == KIND)?;
+        if let Some(unverified) = Verification::find(txn)?.filter(|open| open.required) {
+            CeremonyActor::default().record_end(
+                txn,
+                &transcripts::describe_verification(&unverified),
+                "superseded",
+            )?;
         }
         let (shares, verification) = create_next_shares(&mut txn.key_admin(), new, contribution)?;
         named.enroll(txn, &shares)?;
@@ -188,10 +182,21 @@ pub(super) fn verify_status(base: &Base) -> Result<Reply, Refusal> {
     Ok(Reply::bare(shown_verification(&verification)))
 }
 
-pub(super) async fn restart_verify(base: &Base) -> Result<Reply, Refusal> {
+pub(super) async fn restart_verify(
+    base: &Base,
+    fields: &Fields,
+    request: &Request,
+) -> Result<Reply, Refusal> {
     let mut shown = Json::Null;
     commit_ceremony(base, |txn| {
         let verification = Verification::find(txn)?.ok_or_else(no_verification)?;
+        let actor = CeremonyActor::of(base, txn, fields, request)?;
+        actor.check_may_undo_others()?;
+        actor.record_end(
+            txn,
+            &transcripts::describe_verification(&verification),
+            "reset",
+        )?;
         shown = shown_verification(&verification.restart(txn)?);
         Ok(())
     })
@@ -222,6 +227,14 @@ pub(super) async fn update_verify(base: &Base, fields: &Fields) -> Result<Reply,
             }
             Ok(Shown::Counted(verification)) => shown_verification(&verification),
             Ok(Shown::Complete(verification)) => {
+                let staying = txn
+                    .trusted_seal_config()?
+                    .next
+                    .map(|next| next.holders)
+                    .unwrap_or_default();
+                supersede(txn, |open| {
+                    open.proposer.is_some() && !staying.iter().any(|one| open.is_proposal_of(one))
+                })?;
                 transcripts::record_verification(txn, &verification)?;
                 json!({ "nonce": verification.nonce(), "complete": true })
             }

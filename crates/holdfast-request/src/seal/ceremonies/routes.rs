@@ -23,6 +23,12 @@ const KEY: Field = Field::new(
     "A key share, in hexadecimal or base64.",
 );
 const NONCE: Field = Field::new("nonce", FieldKind::Text, "The nonce of the attempt.").public();
+const WITHDRAW: Field = Field::new(
+    "withdraw",
+    FieldKind::Boolean,
+    "Take this share back. The response lists the nodes that may still have it.",
+)
+.public();
 const STARTING_KEY: Field = Field::new(
     "key",
     FieldKind::Text,
@@ -31,7 +37,7 @@ const STARTING_KEY: Field = Field::new(
 const CANCELLING_KEY: Field = Field::new(
     "key",
     FieldKind::Text,
-    "A key share, in place of a token with sudo.",
+    "A key share, in place of a token with sudo. That of a named holder cancels only their own proposal, until it is approved.",
 );
 
 const SHOW_ROOT: Route = Route::new(
@@ -70,7 +76,7 @@ const START_ROOT: Route = Route::new(
 const CANCEL_ROOT: Route = Route::new(
     "generate-root/attempt",
     "Cancels root token generation.",
-    &[CANCELLING_KEY],
+    &[CANCELLING_KEY, NONCE],
     &[action(Operation::Delete, CeremonyAction::RootCancel)],
 )
 .guard(Guard::KeyHolder);
@@ -80,6 +86,7 @@ const UPDATE_ROOT: Route = Route::new(
     &[
         KEY,
         NONCE,
+        WITHDRAW,
         Field::new(
             "otp",
             FieldKind::Text,
@@ -205,14 +212,14 @@ pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "rekey/init",
         "Cancels the rekey. The previous key shares stay valid.",
-        &[CANCELLING_KEY, Field::inert("nonce", FieldKind::Text, "\"\"", "Cancelling requires a share or a token with sudo instead.")],
+        &[CANCELLING_KEY, NONCE],
         &[action(Operation::Delete, CeremonyAction::RekeyCancel)],
     )
     .guard(Guard::KeyHolder),
     Route::new(
         "rekey/update",
         "Submits a key share for the rekey. At the threshold, returns the new key shares.",
-        &[KEY, NONCE],
+        &[KEY, NONCE, WITHDRAW],
         &[action(Operation::Write, CeremonyAction::RekeyUpdate)],
     )
     .guard(Guard::Open),

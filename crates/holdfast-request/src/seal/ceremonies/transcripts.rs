@@ -4,10 +4,10 @@ use crate::cluster::members;
 use crate::seal::holders::naming::NewHolders;
 use holdfast_audit::SignedTranscripts;
 use holdfast_barrier::{
-    Barrier, Ceremony, Completed, Contribution, Participant, Share, Task, Transcript, Txn,
+    Ceremony, Completed, Contribution, Participant, SealConfig, Share, Task, Transcript, Txn,
     TxnError, Verification,
 };
-use holdfast_contract::{Call, Fields, Refusal, Reply, SysContext};
+use holdfast_contract::{Call, Refusal, Reply, SysContext};
 use holdfast_types::{Date, rfc3339};
 use serde_json::{Value as Json, json};
 
@@ -87,22 +87,6 @@ pub(super) fn record_verification(
     })
 }
 
-/// Writes the transcript of a cancellation, with the holder whose share is in `key`.
-pub(super) fn record_cancellation(
-    txn: &mut Txn,
-    barrier: &Barrier,
-    fields: &Fields,
-    cancelled: &Json,
-) -> Result<(), TxnError> {
-    let by = (fields.text("key")).and_then(|share| barrier.participant_of(share).ok());
-    txn.key_admin().record_ceremony(Completed {
-        ceremony: json!({ "kind": "cancel", "cancelled": cancelled }).to_string(),
-        result: json!({}).to_string(),
-        required: by.is_some().into(),
-        participants: by.into_iter().collect(),
-    })
-}
-
 /// Participants in responses and transcripts.
 pub(crate) fn shown_participants(participants: &[Participant]) -> Json {
     let shown = participants.iter().map(|participant| {
@@ -117,6 +101,17 @@ pub(crate) fn shown_participants(participants: &[Participant]) -> Json {
         shown
     });
     shown.collect()
+}
+
+/// The progress of the set that is nearest to its threshold, and while two are valid, the participants of both.
+pub(crate) fn with_progress(mut shown: Json, config: &SealConfig, all: &[Participant]) -> Json {
+    let (seal, participants) = config.nearest(all);
+    shown["required"] = seal.shares.threshold().into();
+    shown["participants"] = shown_participants(&participants);
+    if config.next.is_some() {
+        shown["all_participants"] = shown_participants(all);
+    }
+    shown
 }
 
 fn line(transcript: &Transcript) -> Result<String, Refusal> {

@@ -5,6 +5,7 @@ use crate::cluster::status::member;
 use crate::seal::shown_seal;
 use holdfast_barrier::{Barrier, NodeProgress, NodeSeal, SealStatus, UnsealError};
 use holdfast_contract::{Fields, Refusal, Reply};
+use holdfast_types::{NodeId, limits::NODES_MAX};
 use serde_json::{Value as Json, json};
 use std::net::IpAddr;
 
@@ -26,13 +27,29 @@ pub(crate) async fn unseal(
     } else {
         let share =
             share.ok_or_else(|| Refusal::field("key", "is required, unless reset is true"))?;
-        base.barrier.submit_share(share, from).await
+        let nodes = fields.integers("nodes").unwrap_or_default();
+        let ids = nodes
+            .iter()
+            .map(|id| u64::try_from(*id).ok().map(NodeId))
+            .collect::<Option<_>>()
+            .filter(|_| nodes.len() <= NODES_MAX);
+        let ids = ids.ok_or_else(|| {
+            Refusal::field("nodes", &format!("must be at most {NODES_MAX} node IDs"))
+        })?;
+        base.barrier.submit_share_for(share, from, ids).await
     };
     let status = status.map_err(|why| refused_share(base, why))?;
     let mut shown = shown_seal(base, &status)?;
     if status.repeated {
         let text = "this share had been given already, and counts once: another holder must give the next one";
         shown["warnings"] = json!([text]);
+    }
+    if fields.boolean("reset") == Some(true)
+        && status.progress > 0
+        && crate::seal::recipients::initialized(base)?.is_named()
+    {
+        shown["warnings"] =
+            json!(["the approvals of named key holders stay: each withdraws only their own"]);
     }
     shown["nodes"] = shown_nodes(&base.barrier, status);
     Ok(Reply::bare(shown))

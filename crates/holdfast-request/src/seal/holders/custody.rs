@@ -16,6 +16,7 @@ use holdfast_contract::{Call, Fields, Refusal, Reply, SysContext};
 use holdfast_types::{Date, rfc3339};
 use holdfast_wire::{CustodyCounts, HolderCustody, response};
 use serde_json::{Value as Json, json};
+use std::sync::Arc;
 
 /// Maximum age in days of a proof of custody that counts as recent.
 const PROOF_DAYS_MAX: u64 = 90;
@@ -24,19 +25,22 @@ const PROOF_DAYS_MAX: u64 = 90;
 pub(crate) struct Roster {
     pub(super) config: SealConfig,
     pub(super) custody: Option<Custody>,
-    /// The holders of the pending rekey.
-    proposed: Vec<String>,
+    /// The pending ceremonies, rekeys first.
+    pub(super) open: Vec<Arc<Ceremony>>,
     pub(super) now_ms: u64,
     pub(super) calendar: Calendar,
 }
 
 impl Roster {
     pub(crate) fn of(txn: &mut Txn) -> Result<Self, Refusal> {
-        let rekey = Ceremony::find(txn, CeremonyKind::Rekey)?;
         Ok(Self {
             config: txn.trusted_seal_config()?,
             custody: Some(txn.custody()?),
-            proposed: rekey.map(|rekey| rekey.holders.clone()).unwrap_or_default(),
+            open: [
+                Ceremony::open(txn, CeremonyKind::Rekey)?,
+                Ceremony::open(txn, CeremonyKind::GenerateRoot)?,
+            ]
+            .concat(),
             now_ms: txn
                 .now_ms()
                 .max(txn.calendar().indicated_ms(txn.wall_date())),
@@ -50,7 +54,7 @@ impl Roster {
             Err(_) if base.barrier.is_sealed() => Ok(Self {
                 config: crate::seal::recipients::initialized(base)?,
                 custody: None,
-                proposed: Vec::new(),
+                open: Vec::new(),
                 now_ms: 0,
                 calendar: Calendar::default(),
             }),
@@ -130,7 +134,11 @@ impl Roster {
             "proposed": null,
         });
         // A PGP key can expire during a rekey. That fails the rekey, and must not keep holders from cancelling it.
-        if let Ok(proposed) = NewHolders::parse(&self.proposed) {
+        if let Some(Ok(proposed)) = self
+            .open
+            .first()
+            .map(|open| NewHolders::parse(&open.holders))
+        {
             proposed.show(&mut shown, "proposed");
         }
         let counts = CustodyCounts {
@@ -165,7 +173,11 @@ pub(crate) async fn prove(
         }
         let share = crate::seal::count(fields, "share")?;
         let by = verify(base, challenge, text("set_id"), share, text("signature"))?;
-        check_challenge(base, challenge, Some(share))?;
+        check_challenge(
+            base,
+            challenge,
+            Some(&format!("{} {share}", text("set_id"))),
+        )?;
         by
     };
     record(base, by, "share", "share").await?;

@@ -4,6 +4,7 @@ pub(crate) mod custody;
 pub(crate) mod naming;
 pub(crate) mod relay;
 pub(crate) mod requests;
+mod status;
 
 use holdfast_contract::fields::secret;
 use holdfast_contract::{

@@ -2,16 +2,16 @@
 
 use super::custody::{self, Roster};
 use super::relay;
+use super::status::status;
 use crate::base::Base;
 use crate::base::request::Request;
-use crate::seal::ceremonies::{has_leader, pending, refused_share};
+use crate::seal::ceremonies::{has_leader, refused_share};
 use crate::seal::holders::relay::CeremonyHost;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use holdfast_barrier::{ChallengeError, HolderContext};
 use holdfast_contract::{Fields, Operation, Refusal, Reply};
 use holdfast_recipients::Recipient;
-use holdfast_types::rfc3339;
 use serde::Deserialize;
 use serde_json::{Map, Value as Json, json};
 use std::net::SocketAddr;
@@ -27,6 +27,10 @@ struct HolderRequest {
     kind: String,
     fingerprint: String,
     share: String,
+    /// The share of the second valid set.
+    other_share: Option<String>,
+    /// The nodes that an unseal showed.
+    nodes: Vec<u64>,
     parameters: Map<String, Json>,
     set_id: String,
     signature: String,
@@ -48,7 +52,7 @@ pub(crate) fn challenge(base: &Base) -> Result<Reply, Refusal> {
 pub(super) fn check_challenge(
     base: &Base,
     challenge: &str,
-    used_by: Option<u8>,
+    used_by: Option<&str>,
 ) -> Result<(), Refusal> {
     let checked = base.barrier.check_challenge(challenge, used_by);
     checked.map_err(|why| match why {
@@ -91,7 +95,7 @@ pub(crate) async fn answer(
     if has_leader(&base.barrier) {
         let _stale_if_failed = base.barrier.replica().read_index(CATCH_UP).await;
     }
-    check_challenge(base, challenge, Some(holder.share))?;
+    check_challenge(base, challenge, Some(recipient))?;
     // The parser's error could quote a share.
     let asked: HolderRequest = serde_json::from_slice(&opened)
         .map_err(|_| Refusal::field("message", "is not a request that this node knows"))?;
@@ -105,7 +109,7 @@ pub(crate) async fn answer(
             custody::record(base, by, recipient, &held.kind).await?;
             Json::Null
         }
-        _ => use_share(host, recipient, asked, request.client.address).await?,
+        _ => use_shares(host, recipient, asked, request.client.address).await?,
     };
     let mut status = status(host, recipient).await?;
     status["you"] = json!({ "name": holder.name, "kind": held.kind });
@@ -120,138 +124,118 @@ pub(crate) async fn answer(
     ))
 }
 
-/// Gives the share to the route that takes plain ones, for the ceremony that the holder has seen.
-async fn use_share(
+/// The route that takes plain shares for an action, and its field for the ceremony's ID.
+fn route(
+    action: &str,
+    kind: &str,
+) -> Result<(Operation, &'static str, Option<&'static str>), Refusal> {
+    use Operation::{Delete, Write};
+    Ok(match (action, kind) {
+        ("approve" | "cancel" | "withdraw", "unseal") => (Write, "sys/unseal", None),
+        ("approve" | "withdraw", "rekey") => (Write, "sys/rekey/update", Some("nonce")),
+        ("approve", "verify-shares") => (Write, "sys/rekey/verify", Some("nonce")),
+        ("approve" | "withdraw", "generate-root") => {
+            (Write, "sys/generate-root/update", Some("nonce"))
+        }
+        ("approve", "recover") => (Write, "sys/recover", Some("plan")),
+        ("cancel", "rekey" | "verify-shares") => (Delete, "sys/rekey/init", Some("nonce")),
+        ("cancel", "generate-root") => (Delete, "sys/generate-root/attempt", Some("nonce")),
+        ("start", "rekey") => (Write, "sys/rekey/init", None),
+        ("start", "generate-root") => (Write, "sys/generate-root/attempt", None),
+        ("transcripts", "") => (Write, "sys/ceremonies/transcripts", None),
+        ("withdraw", "verify-shares" | "recover") => {
+            return Err(Refusal::Invalid(
+                "a verification and the approval of a recovery cannot be withdrawn".to_owned(),
+            ));
+        }
+        _ => return Err(Refusal::field("message", "has an unknown action or kind")),
+    })
+}
+
+/// The fields that bind a share to the ceremony that the holder has seen.
+fn bound_fields(
+    status: &Json,
+    asked: &HolderRequest,
+    id_field: Option<&str>,
+) -> Result<Map<String, Json>, Refusal> {
+    let seen = status["pending"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .find_map(|one| {
+            let mut ceremony = one["ceremony"].clone();
+            // Nodes can differ on who is sealed. The approval covers those that the holder saw.
+            if let Some(nodes) = ceremony
+                .get_mut("nodes")
+                .filter(|_| !asked.nodes.is_empty())
+            {
+                *nodes = json!(asked.nodes);
+            }
+            let digest = holdfast_audit::report_digest(ceremony.to_string().as_bytes());
+            (ceremony["kind"] == asked.kind && digest[..32] == asked.fingerprint)
+                .then_some(ceremony)
+        });
+    let changed = "the ceremony that you saw has changed or ended, so your share was not used; look at it again";
+    let seen = seen.ok_or_else(|| Refusal::Invalid(changed.to_owned()))?;
+    let more = match (asked.action.as_str(), asked.kind.as_str()) {
+        ("approve", "unseal") => Some(("nodes", seen["nodes"].clone())),
+        (_, "unseal") => Some(("reset", true.into())),
+        (_, "recover") => Some(("node_id", status["recovery"]["node_id"].clone())),
+        ("withdraw", _) => Some(("withdraw", true.into())),
+        _ => None,
+    };
+    let id = id_field.map(|field| (field, seen["id"].clone()));
+    Ok(id
+        .into_iter()
+        .chain(more)
+        .map(|(name, value)| (name.to_owned(), value))
+        .collect())
+}
+
+/// Gives the holder's share of each valid set to the route that takes plain ones.
+async fn use_shares(
     host: &dyn CeremonyHost,
     recipient: &str,
     asked: HolderRequest,
     from: Option<SocketAddr>,
 ) -> Result<Json, Refusal> {
-    use Operation::{Delete, Write};
-    let (operation, path, id_field) = match (asked.action.as_str(), asked.kind.as_str()) {
-        ("approve" | "cancel", "unseal") => (Write, "sys/unseal", None),
-        ("approve", "rekey") => (Write, "sys/rekey/update", Some("nonce")),
-        ("approve", "verify-shares") => (Write, "sys/rekey/verify", Some("nonce")),
-        ("approve", "generate-root") => (Write, "sys/generate-root/update", Some("nonce")),
-        ("approve", "recover") => (Write, "sys/recover", Some("plan")),
-        ("cancel", "rekey" | "verify-shares") => (Delete, "sys/rekey/init", None),
-        ("cancel", "generate-root") => (Delete, "sys/generate-root/attempt", None),
-        ("start", "rekey") => (Write, "sys/rekey/init", None),
-        ("start", "generate-root") => (Write, "sys/generate-root/attempt", None),
-        _ => return Err(Refusal::field("message", "has an unknown action or kind")),
+    let (operation, mut path, id_field) = route(&asked.action, &asked.kind)?;
+    for share in std::iter::once(&asked.share).chain(&asked.other_share) {
+        host.base()
+            .barrier
+            .check_share(share)
+            .map_err(|why| refused_share(host.base(), why))?;
+    }
+    let last_seal = host.base().barrier.last_seal();
+    let mut body = match asked.action.as_str() {
+        "start" | "transcripts" => asked.parameters,
+        _ => bound_fields(&status(host, recipient).await?, &asked, id_field)?,
     };
-    let checked = host.base().barrier.check_share(&asked.share);
-    checked.map_err(|why| refused_share(host.base(), why))?;
-    let mut body = Map::new();
-    if asked.action == "start" {
-        body = asked.parameters;
-        let has = |name| {
-            body.get(name)
-                .is_some_and(|given: &Json| !given.is_null() && given != "")
-        };
-        if asked.kind == "generate-root" && !has("otp") && !has("pgp_key") {
-            body.insert("pgp_key".to_owned(), recipient.into());
-        }
-    } else {
-        let status = status(host, recipient).await?;
-        let open = status["pending"].as_array().into_iter().flatten();
-        let seen = open.map(|one| &one["ceremony"]).find(|one| {
-            let digest = holdfast_audit::report_digest(one.to_string().as_bytes());
-            one["kind"] == asked.kind && digest[..32] == asked.fingerprint
-        });
-        let changed = "the ceremony that you saw has changed or ended, so your share was not used; look at it again";
-        let seen = seen.ok_or_else(|| Refusal::Invalid(changed.to_owned()))?;
-        body.extend(id_field.map(|field| (field.to_owned(), seen["id"].clone())));
-        if asked.kind == "unseal" {
-            body.insert("reset".to_owned(), (asked.action == "cancel").into());
-        }
-        if asked.kind == "recover" {
-            body.insert("node_id".to_owned(), status["recovery"]["node_id"].clone());
-        }
+    let has = |name| {
+        body.get(name)
+            .is_some_and(|given| !given.is_null() && given != "")
+    };
+    if asked.action == "start" && asked.kind == "generate-root" && !has("otp") && !has("pgp_key") {
+        body.insert("pgp_key".to_owned(), recipient.into());
     }
     body.insert("key".to_owned(), asked.share.into());
-    let mut result = relay::call(host, operation, path, body, from).await?;
+    let mut result = relay::call(host, operation, path, body.clone(), from).await?;
+    let has_ended = operation == Operation::Delete
+        || result["complete"] == true
+        || result["recovered"] == true
+        || host.base().barrier.last_seal() != last_seal;
+    if let Some(share) = asked.other_share.filter(|_| !has_ended) {
+        if asked.action == "start" {
+            path = route("approve", &asked.kind)?.1;
+            body = Map::from_iter([("nonce".to_owned(), result["nonce"].take())]);
+        }
+        body.insert("key".to_owned(), share.into());
+        result = relay::call(host, operation, path, body, from).await?;
+    }
     if result["kept_for_holder"] == true
         && let Some(result) = result.as_object_mut()
     {
         result.retain(|name, _| !name.starts_with("encoded_"));
     }
     Ok(result)
-}
-
-/// `sys/ceremonies` with names, and with what is encrypted to this key.
-async fn status(host: &dyn CeremonyHost, recipient: &str) -> Result<Json, Refusal> {
-    let mut status = pending(host).await?;
-    let roster = Roster::local(host.base())?;
-    let last_seal = host
-        .base()
-        .barrier
-        .last_seal()
-        .map_err(|why| host.base().fault(&why))?;
-    let plan = status["recovery"].clone();
-    let open = status["pending"].as_array_mut().expect("it is a list");
-    if !plan.is_null() {
-        open.push(json!({
-            "ceremony": { "kind": "recover", "id": plan["plan"] },
-            "required": plan["required"],
-            "approvals": plan["approvals"],
-            "participants": plan["participants"],
-        }));
-    }
-    for one in open {
-        if one["ceremony"]["kind"] == "unseal" {
-            // An approval from before an emergency seal must not undo it.
-            one["ceremony"]["last_seal"] = last_seal.into();
-        }
-        add_names(&roster, one);
-    }
-    let shares = roster
-        .config
-        .held_with(recipient)
-        .map(|(seal, holder, key)| {
-            let is_active = seal.shares == roster.config.active.shares;
-            json!({
-                "set": if is_active { "active" } else { "next" },
-                "set_id": hex::encode(seal.shares.set_id()),
-                "share": holder.share,
-                "encrypted": BASE64_STANDARD.encode(&key.encrypted),
-            })
-        });
-    status["shares"] = shares.collect();
-    status["holders"] = roster.shown();
-    let mut tokens = roster.custody.iter().flat_map(|custody| &custody.tokens);
-    let token = tokens.find(|one| one.recipient == recipient && one.expires_ms > roster.now_ms);
-    status["root_token"] = json!(token.map(|token| json!({
-        "id": token.id,
-        "encrypted": BASE64_STANDARD.encode(&token.encrypted),
-        "expires": rfc3339(roster.calendar.date(token.expires_ms)),
-    })));
-    Ok(status)
-}
-
-fn add_names(roster: &Roster, pending: &mut Json) {
-    let config = &roster.config;
-    let next = config.next.as_ref().filter(|next| {
-        pending["ceremony"]["kind"] == "verify-shares"
-            || pending["participants"][0]["set_id"] == hex::encode(next.shares.set_id())
-    });
-    let mut waiting = Vec::new();
-    for holder in &next.unwrap_or(&config.active).holders {
-        let mut given = pending["participants"].as_array_mut().into_iter().flatten();
-        match given.find(|one| one["share"] == holder.share) {
-            Some(one) => one["name"] = holder.name.as_str().into(),
-            None => waiting.push(&holder.name),
-        }
-    }
-    pending["waiting_for"] = json!(waiting);
-    let recipient = pending["ceremony"]["recipient"]
-        .as_str()
-        .unwrap_or_default();
-    let name = json!(
-        config
-            .held_with(recipient)
-            .next()
-            .map(|(_, holder, _)| &holder.name)
-    );
-    pending["recipient_name"] = name;
 }

@@ -185,6 +185,8 @@ async fn keyring_step(barrier: &Barrier, walk: &mut Walk) -> Result<Then, Refusa
         return Ok(Then::Continue);
     }
     txn.key_admin().delete_next_root_keys()?;
+    // An unseal without a quorum could not record it.
+    txn.key_admin().lift_manual_seal()?;
     if let Some(until_ms) = txn.now_ms().checked_sub(BATCH_KEY_KEPT_MS) {
         txn.key_admin().erase_retired_batch_keys(until_ms)?;
     }
