@@ -71,6 +71,44 @@ impl<'a> HolderChannel<'a> {
         Ok((Share::from_bytes(&share).map_err(invalid)?, id))
     }
 
+    /// The holder's shares for a request: of the new set in a verification, and otherwise of every valid set.
+    pub(super) fn shares(&self, verifies: bool) -> Result<Vec<Zeroizing<String>>, Failure> {
+        let has = |set: &&str| {
+            elements(&self.status["shares"])
+                .iter()
+                .any(|one| one["set"] == *set)
+        };
+        if verifies && !has(&"next") {
+            return Err(Failure::local(
+                "this key has no new share to verify. If you have enrolled again, use your new key",
+            ));
+        }
+        ["active", "next"]
+            .into_iter()
+            .skip(verifies.into())
+            .filter(has)
+            .map(|set| Ok(self.share(&[set])?.0.to_hex()))
+            .collect()
+    }
+
+    /// Sends an action with [`Self::shares`].
+    pub(super) async fn act(
+        &mut self,
+        mut request: Json,
+        shares: &[Zeroizing<String>],
+    ) -> Result<Json, Failure> {
+        // An earlier release, which has no outcomes, refuses a second share.
+        let fields = if self.status["outcomes"].is_array() {
+            &["share", "other_share"][..]
+        } else {
+            &["share"]
+        };
+        for (field, share) in fields.iter().zip(shares) {
+            request[field] = share.as_str().into();
+        }
+        self.send(|_| request.clone()).await
+    }
+
     /// Prints the root token of a completed ceremony, which a node that lags does not have yet.
     pub(super) async fn await_token(&mut self, id: &Json) -> Result<(), Failure> {
         for _ in 0..LAG_RETRIES {

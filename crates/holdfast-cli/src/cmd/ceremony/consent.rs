@@ -4,7 +4,7 @@
 //! it sends with that ceremony's nonce. Ceremonies have the form that `sys/ceremonies` gives them.
 
 use super::describe::{explain, fingerprint, title};
-use super::join::STATE;
+use super::join::{STATE, of_kind};
 use crate::cli::EXIT_REFUSED;
 use crate::failure::Failure;
 use crate::input;
@@ -53,9 +53,85 @@ impl TypedFlags {
         }
         let flags = differing.join(", ");
         let text = format!(
-            "the pending ceremony does not match {flags}, so nothing was sent. If you do not agree with it, cancel it with --cancel and start another one"
+            "the pending ceremony does not match {flags}, so nothing was sent. If you do not agree with it, cancel it with --cancel and start another one. A named holder starts their own with --init --key"
         );
         Err(Failure::new(EXIT_REFUSED, text))
+    }
+
+    /// The ceremony that the flags mean. It can still fail [`Self::check`].
+    pub(super) fn pick<'a>(&self, mut found: Vec<&'a Json>) -> Result<Option<&'a Json>, Failure> {
+        if found.iter().any(|one| self.check(one).is_ok()) {
+            found.retain(|one| self.check(one).is_ok());
+        }
+        if found.len() < 2 {
+            return Ok(found.pop());
+        }
+        let line = |one: &&Json| {
+            let ceremony = &one["ceremony"];
+            let flag = match ceremony["id"].as_str() {
+                Some(id) => format!("--nonce {id}"),
+                None => format!("--kind {}", plain_text(&ceremony["kind"])),
+            };
+            let by = one["proposed_by"]
+                .as_str()
+                .map_or_else(String::new, |name| format!(", proposed by {name}"));
+            one_line(&format!(
+                "{flag}  {}{by} ({})",
+                title(&ceremony["kind"]),
+                fingerprint(ceremony)
+            ))
+        };
+        let lines: Vec<String> = found.iter().map(line).collect();
+        Err(Failure::local(format!(
+            "several ceremonies are pending; choose one by adding its flag:\n  {}",
+            lines.join("\n  ")
+        )))
+    }
+
+    /// Whether the flags name other recipients than every pending ceremony, where each named holder may propose their own.
+    pub(super) fn is_new_proposal(&self, state: &Json, found: &[&Json]) -> bool {
+        let recipients = Self(
+            self.0
+                .iter()
+                .filter(|(_, name, value)| name.starts_with("recipient") && !value.is_null())
+                .cloned()
+                .collect(),
+        );
+        state["proposals"] == true
+            && self.0.iter().all(|(_, name, _)| *name != "id")
+            && found.iter().all(|one| recipients.check(one).is_err())
+    }
+
+    /// Like [`status`], which shows only the oldest of several proposals. `kinds` are those that the command can act on.
+    pub(crate) async fn status(
+        &self,
+        session: &Session,
+        path: &str,
+        nonce: Option<&str>,
+        kinds: &[&str],
+        may_start: bool,
+    ) -> Result<Json, Failure> {
+        if session.prints_curl() {
+            return status(session, path, nonce).await;
+        }
+        let state = session.get(STATE).await.unwrap_or_default();
+        let mut found: Vec<&Json> = kinds
+            .iter()
+            .flat_map(|kind| of_kind(&state, Some(kind)))
+            .collect();
+        let nonce = nonce.filter(|nonce| !nonce.is_empty());
+        if may_start && nonce.is_none() && self.is_new_proposal(&state, &found) {
+            return Ok(
+                json!({ "started": false, "required": session.get(path).await?["required"] }),
+            );
+        }
+        found.retain(|one| {
+            state["proposals"] == true && nonce.is_none_or(|nonce| one["ceremony"]["id"] == nonce)
+        });
+        match self.pick(found)? {
+            Some(one) => Ok(json!({ "started": true, "nonce": one["ceremony"]["id"] })),
+            None => status(session, path, nonce).await,
+        }
     }
 
     /// For modes that send no share. Scripts for Vault pass such flags, so they are not refused.
@@ -95,7 +171,7 @@ impl TypedFlags {
         input::secret(given, "Share (hidden): ")
     }
 
-    /// Cancels a ceremony with a share, unless it was replaced during the prompt.
+    /// Cancels a ceremony with a token that has `sudo`, or else with a share, unless it was replaced during the prompt.
     pub(crate) async fn cancel(
         &self,
         session: &Session,
@@ -103,20 +179,44 @@ impl TypedFlags {
         pending: Option<&Json>,
         given: Option<&str>,
     ) -> Result<(), Failure> {
+        // Only then does the server compare the nonce.
+        let has_proposals = session
+            .get(STATE)
+            .await
+            .is_ok_and(|state| state["proposals"] == true);
+        let mut body = json!({});
+        if let Some(pending) = pending.filter(|_| has_proposals) {
+            body["nonce"] = pending["ceremony"]["id"].clone();
+        }
+        if given.is_none() && pending.is_none_or(|pending| self.check(pending).is_ok()) {
+            match session
+                .client
+                .call(Request::delete(path).with_body(body.clone()))
+                .await
+            {
+                Err(error) if error.status() == Some(403) => {}
+                answer => return session.accept(answer?).map(drop),
+            }
+        }
         let share = if let Some(pending) = pending {
             if !is_scripted(session, given) {
                 print_stderr("Your share cancels this ceremony:");
             }
             let share = self.share_for(session, pending, given).await?;
-            status(session, path, pending["ceremony"]["id"].as_str()).await?;
+            if !has_proposals {
+                status(session, path, pending["ceremony"]["id"].as_str()).await?;
+            }
             share
         } else {
             // The node may only lag behind, and then the holder must not be told that it is canceled.
             self.warn_unused("--cancel");
             input::secret(given, "Share (hidden): ")?
         };
-        let request = Request::delete(path).with_body(json!({ "key": share.as_str() }));
-        session.call(request).await.map(drop)
+        body["key"] = share.as_str().into();
+        session
+            .call(Request::delete(path).with_body(body))
+            .await
+            .map(drop)
     }
 }
 
@@ -152,11 +252,7 @@ fn unordered(value: &Json) -> Json {
 
 /// Reads the status of a ceremony, which must have this nonce. A node answers from its own state,
 /// which can lag behind that of the node that started the ceremony.
-pub(crate) async fn status(
-    session: &Session,
-    path: &str,
-    nonce: Option<&str>,
-) -> Result<Json, Failure> {
+async fn status(session: &Session, path: &str, nonce: Option<&str>) -> Result<Json, Failure> {
     let Some(nonce) = nonce.filter(|nonce| !nonce.is_empty()) else {
         return session.get(path).await;
     };

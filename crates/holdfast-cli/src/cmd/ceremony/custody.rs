@@ -2,7 +2,7 @@
 
 use super::channel::{CHALLENGE, HolderChannel};
 use super::check::set_of;
-use super::describe::grouped;
+use super::describe::{grouped, show_outcomes};
 use super::join::require_names;
 use crate::failure::Failure;
 use crate::input;
@@ -53,7 +53,11 @@ impl ShareOrKey {
 
     pub(super) async fn list(self, session: &Session) -> Result<(), Failure> {
         let list = match &self.key {
-            Some(key) => HolderChannel::open(session, key).await?.status["holders"].clone(),
+            Some(key) => {
+                let mut status = HolderChannel::open(session, key).await?.status;
+                show_outcomes(session, &status)?;
+                status["holders"].take()
+            }
             None => fetch(session, self.share.as_deref()).await?.0,
         };
         show(session, &list)

@@ -1,7 +1,9 @@
 //! Ceremonies in plain words.
 
+use crate::failure::Failure;
 use crate::output::{one_line, plain_text};
-use crate::response::{elements, list};
+use crate::response::{elements, list, short_time};
+use crate::session::Session;
 use holdfast_audit::report_digest;
 use holdfast_types::format_go_duration;
 use serde_json::Value as Json;
@@ -31,8 +33,10 @@ pub(crate) fn explain(pending: &Json) -> String {
     let when = format!("When {required} key holders have submitted their shares,");
     match ceremony["kind"].as_str().unwrap_or_default() {
         "unseal" => format!(
-            "{when} these nodes are unsealed and serve requests: {}.",
-            list(&pending["sealed_nodes"])
+            "{}{when} these nodes are unsealed and serve requests: {}.{}",
+            seal_cause(pending),
+            list(&pending["sealed_nodes"]),
+            other_nodes(pending)
         ),
         "rekey" => format!("{when} new shares are created:\n{}", new_shares(pending)),
         "verify-shares" => format!(
@@ -60,6 +64,79 @@ pub(crate) fn explain(pending: &Json) -> String {
         }
         _ => String::new(),
     }
+}
+
+/// A named holder's fingerprint covers the value in the ceremony.
+fn unseal_fact<'a>(pending: &'a Json, name: &str) -> &'a Json {
+    pending["ceremony"].get(name).unwrap_or(&pending[name])
+}
+
+fn seal_cause(pending: &Json) -> String {
+    let time = unseal_fact(pending, "sealed_at")
+        .as_str()
+        .map_or_else(String::new, |time| format!(" at {}", one_line(time)));
+    match unseal_fact(pending, "cause").as_str() {
+        Some("start") => "Cause: nodes have started, restarted or joined.\n".to_owned(),
+        Some("seal") => format!(
+            "Cause: AN OPERATOR SEALED THE CLUSTER{time}, as in an attack. Ask whether the danger is over.\n"
+        ),
+        Some("restore") => {
+            format!("Cause: A BACKUP WAS RESTORED{time}. Ask whether that was intended.\n")
+        }
+        other => other.map_or_else(String::new, |cause| {
+            format!("Cause: {}.\n", one_line(cause))
+        }),
+    }
+}
+
+fn other_nodes(pending: &Json) -> String {
+    let sealed = elements(&pending["sealed_nodes"]);
+    let others: Json = elements(unseal_fact(pending, "nodes"))
+        .iter()
+        .filter(|id| !sealed.contains(id))
+        .cloned()
+        .collect();
+    match elements(&others) {
+        [] => String::new(),
+        _ => format!(" So are these, if they answer by then: {}.", list(&others)),
+    }
+}
+
+/// An element of `outcomes` in `sys/ceremonies`.
+pub(super) fn outcome_line(one: &Json) -> String {
+    let by = match elements(&one["by"]) {
+        [] => String::new(),
+        _ => format!(" by {}", list(&one["by"])),
+    };
+    let effect = match (one["kind"].as_str(), one["outcome"].as_str()) {
+        (Some("verify-shares"), Some("completed")) => " The previous shares are no longer valid.",
+        (Some("verify-shares"), Some("cancelled")) => {
+            " The new shares were discarded, and NO KEY WAS REVOKED."
+        }
+        (_, Some("superseded")) => " Another rekey took its place.",
+        (_, Some("reset")) => " Every holder must verify again.",
+        _ => "",
+    };
+    one_line(&format!(
+        "{}  {}: {}{by}.{effect}",
+        short_time(&one["time"]),
+        title(&one["kind"]),
+        plain_text(&one["outcome"])
+    ))
+}
+
+/// How the latest ceremonies have ended, newest first.
+pub(super) fn show_outcomes(session: &Session, state: &Json) -> Result<(), Failure> {
+    let lines: Vec<String> = elements(&state["outcomes"])
+        .iter()
+        .map(outcome_line)
+        .collect();
+    if lines.is_empty() {
+        return Ok(());
+    }
+    session
+        .out
+        .done(&format!("Latest ceremonies:\n  {}\n", lines.join("\n  ")))
 }
 
 /// All parameters of a rekey, one on each line.

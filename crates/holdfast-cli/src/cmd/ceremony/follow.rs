@@ -1,6 +1,7 @@
 //! Shows who takes part in a ceremony.
 
 use super::consent::{LAG_INTERVAL, LAG_RETRIES};
+use super::describe::outcome_line;
 use super::holders::Holders;
 use super::join::{STATE, offer_recovery};
 use crate::failure::Failure;
@@ -76,17 +77,19 @@ pub(super) async fn follow(
             }
         };
         failures = 0;
-        let plan = state["recovery"].clone();
-        if ceremony["kind"] == "recover" {
-            offer_recovery(&mut state, &plan, None);
-        }
+
         let is_same = |one: &Json| one["kind"] == ceremony["kind"] && one["id"] == ceremony["id"];
+        let ended = elements(&state["outcomes"])
+            .iter()
+            .find(|one| is_same(one))
+            .map(outcome_line);
+        as_joined(&mut state, joined);
         let state: CeremonyOverview = typed(STATE, &state)?;
         let mut pending = state.pending.iter();
         let Some(pending) = pending.find(|one| is_same(&one["ceremony"])) else {
             // A node can lag, and a recovery has no plan while it elects the leader.
             let is_led = state.has_leader;
-            match outcome(&state, ceremony) {
+            match outcome(&state, ceremony, ended) {
                 Err(_) if lags < LAG_RETRIES => lags += 1,
                 text => return session.out.done(&text?),
             }
@@ -126,7 +129,29 @@ pub(super) async fn follow(
     }
 }
 
-fn outcome(state: &CeremonyOverview, ceremony: &Json) -> Result<String, Failure> {
+/// While two share sets are valid, shows the progress of the one that the holder saw.
+fn as_joined(state: &mut Json, joined: &Json) {
+    if joined["ceremony"]["kind"] == "recover" {
+        let plan = state["recovery"].clone();
+        offer_recovery(state, &plan, None);
+    }
+    for one in state["pending"].as_array_mut().into_iter().flatten() {
+        if let (Some(all), Some(set)) = (one["all_participants"].as_array(), joined.get("set_id")) {
+            one["participants"] = all
+                .iter()
+                .filter(|given| given["set_id"] == *set)
+                .cloned()
+                .collect();
+            one["required"] = joined["required"].clone();
+        }
+    }
+}
+
+fn outcome(
+    state: &CeremonyOverview,
+    ceremony: &Json,
+    ended: Option<String>,
+) -> Result<String, Failure> {
     let text = match (
         ceremony["kind"].as_str(),
         state.unavailable_nodes.as_deref(),
@@ -145,9 +170,12 @@ fn outcome(state: &CeremonyOverview, ceremony: &Json) -> Result<String, Failure>
             return Err(Failure::local(text));
         }
         _ if !state.completed.contains(&ceremony["id"]) => {
-            let text =
-                "the ceremony did not complete: it was canceled or restarted, or has expired";
-            return Err(Failure::local(text));
+            let why = ended
+                .as_deref()
+                .unwrap_or("it was canceled or restarted, or has expired");
+            return Err(Failure::local(format!(
+                "the ceremony did not complete: {why}"
+            )));
         }
         _ if ceremony["verify"] == true => "The new shares wait for verification by their holders.",
         _ => {

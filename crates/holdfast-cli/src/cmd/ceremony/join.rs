@@ -2,11 +2,12 @@
 
 use super::channel::HolderChannel;
 use super::check::{read_set, set_of};
-use super::describe::{explain, fingerprint, grouped, title};
+use super::consent::TypedFlags;
+use super::describe::{explain, fingerprint, grouped, show_outcomes, title};
 use super::follow::{follow, show_participants};
 use super::holders::holders;
 use super::link;
-use super::named::KeyFlags;
+use super::named::{HolderVerb, KeyFlags};
 use crate::cmd::operator::{generate_root, recover, rekey, unseal};
 use crate::failure::Failure;
 use crate::input;
@@ -36,7 +37,7 @@ pub(super) const NOTHING: &str = "No ceremony is pending. Start one with `holdfa
 #[derive(Args)]
 pub(super) struct Join {
     /// Key share, or `-` for standard input. Prompted for if omitted.
-    #[arg(conflicts_with = "key")]
+    #[arg(conflicts_with_all = ["key", "withdraw"])]
     pub(super) share: Option<String>,
     #[command(flatten)]
     pub(super) flags: JoinFlags,
@@ -47,6 +48,12 @@ pub(super) struct JoinFlags {
     /// Ceremony to join if several are pending. `recover` also starts a recovery.
     #[arg(long, value_parser = KINDS)]
     kind: Option<String>,
+    /// ID of the ceremony to join if several of a kind are pending.
+    #[arg(long, value_name = "NONCE")]
+    nonce: Option<String>,
+    /// Take your approval back.
+    #[arg(long, requires = "key")]
+    withdraw: bool,
     #[command(flatten)]
     holder: KeyFlags,
     /// Exit after your part, without waiting for the other key holders.
@@ -57,13 +64,17 @@ pub(super) struct JoinFlags {
 impl JoinFlags {
     pub(super) async fn run(self, session: &Session, given: Option<&str>) -> Result<(), Failure> {
         let kind = self.kind.as_deref();
+        let flags = TypedFlags::default().with("--nonce", "id", self.nonce);
         if let Some(key) = &self.holder.key {
             let channel = HolderChannel::open(session, key).await?;
             if session.out.is_json() && !self.holder.yes {
                 return session.out.json(&channel.status);
             }
             let mut intent = self.holder.intent(kind, false);
-            intent.follows = !self.no_wait;
+            (intent.follows, intent.typed) = (!self.no_wait, flags);
+            if self.withdraw {
+                intent.verb = HolderVerb::Withdraw;
+            }
             return intent.run(channel).await;
         }
         let mut state = session.get(STATE).await?;
@@ -83,11 +94,13 @@ impl JoinFlags {
         }
         let sets = session.get("sys/share-set").await?;
         show_cluster(session, &state, &sets)?;
-        let Some(pending) = choose(&state, kind)? else {
+        show_outcomes(session, &state)?;
+        let Some(pending) = choose(&state, kind, &flags)? else {
             return session.out.line(NOTHING);
         };
         let ceremony = &pending["ceremony"];
         introduce(session, pending, plan)?;
+        flags.check(pending)?;
         let mut names = holders(session, pending, &sets, None).await;
         // An unsealed node of an earlier release does not know who has given a share.
         if ceremony["kind"] == "unseal" && !facts.sealed && state["named"].is_null() {
@@ -144,7 +157,12 @@ pub(super) fn introduce(
     if let Some(plan) = plan.filter(|_| ceremony["kind"] == "recover") {
         recover::show(session, plan)?;
     }
-    if !ceremony["id"].is_null() {
+    if let Some(name) = pending["proposed_by"].as_str() {
+        session
+            .out
+            .line(&one_line(&format!("Proposed by {name}.")))?;
+    }
+    if !ceremony["id"].is_null() || ceremony["cause"].is_string() {
         let text = fingerprint(ceremony);
         session
             .out
@@ -160,13 +178,18 @@ pub(super) fn offer_recovery(state: &mut Json, plan: &Json, kind: Option<&str>) 
     let Some(Json::Array(pending)) = state.get_mut("pending").filter(|_| plan.is_object()) else {
         return;
     };
-    pending.retain(|one| one["ceremony"]["kind"] != "recover");
+    let named = pending
+        .extract_if(.., |one| one["ceremony"]["kind"] == "recover")
+        .last();
     if plan["approvals"].as_u64() > Some(0) || kind == Some("recover") {
         // Nothing else can be completed without a majority.
         pending.retain(|one| one["ceremony"]["kind"] == "unseal");
-        pending.push(json!({
-            "ceremony": { "kind": "recover", "id": plan["plan"] }, "required": plan["required"],
-            "approvals": plan["approvals"], "participants": plan["participants"],
+        pending.push(named.unwrap_or_else(|| {
+            json!({
+                "ceremony": { "kind": "recover", "id": plan["plan"] }, "required": plan["required"],
+                "approvals": plan["approvals"], "participants": plan["participants"],
+                "all_participants": plan["all_participants"],
+            })
         }));
     }
 }
@@ -185,27 +208,21 @@ pub(super) fn show_cluster(session: &Session, state: &Json, sets: &Json) -> Resu
     ))
 }
 
-pub(super) fn choose<'a>(state: &'a Json, kind: Option<&str>) -> Result<Option<&'a Json>, Failure> {
-    let pending = elements(&state["pending"]);
-    let is_asked = |one: &&Json| kind.is_none_or(|kind| one["ceremony"]["kind"] == kind);
-    let found: Vec<&Json> = pending.iter().filter(is_asked).collect();
-    match (found.as_slice(), kind) {
-        ([], None) => Ok(None),
-        ([], Some(_)) => Err(Failure::local("no ceremony of this kind is pending")),
-        ([one], _) => Ok(Some(one)),
-        (several, _) => {
-            let kinds = several.iter().map(|one| {
-                let kind = &one["ceremony"]["kind"];
-                format!(
-                    "\n  holdfast ceremony join --kind {}: {}",
-                    plain_text(kind),
-                    title(kind)
-                )
-            });
-            Err(Failure::local(format!(
-                "several ceremonies are pending; choose one:{}",
-                kinds.collect::<String>()
-            )))
-        }
+/// The pending ceremonies of a kind, or of all kinds.
+pub(super) fn of_kind<'a>(state: &'a Json, kind: Option<&str>) -> Vec<&'a Json> {
+    elements(&state["pending"])
+        .iter()
+        .filter(|one| kind.is_none_or(|kind| one["ceremony"]["kind"] == kind))
+        .collect()
+}
+
+pub(super) fn choose<'a>(
+    state: &'a Json,
+    kind: Option<&str>,
+    flags: &TypedFlags,
+) -> Result<Option<&'a Json>, Failure> {
+    match flags.pick(of_kind(state, kind))? {
+        None if kind.is_some() => Err(Failure::local("no ceremony of this kind is pending")),
+        found => Ok(found),
     }
 }

@@ -2,16 +2,17 @@
 
 use super::channel::HolderChannel;
 use super::consent::TypedFlags;
-use super::describe::{fingerprint, proposed_names};
+use super::describe::{fingerprint, proposed_names, show_outcomes};
 use super::follow::{follow, show_participants};
 use super::holders::Holders;
-use super::join::{NOTHING, choose, introduce, offer_recovery, show_cluster};
+use super::join::{NOTHING, choose, introduce, of_kind, offer_recovery, show_cluster};
 use super::link;
 use crate::cmd::operator::{generate_root, recover, rekey, unseal};
 use crate::failure::Failure;
 use crate::input;
-use crate::output::{one_line, plain_text};
+use crate::output::{one_line, plain_text, print_stderr};
 use crate::response::elements;
+use crate::session::Session;
 use clap::Args;
 use serde_json::{Value as Json, json};
 use std::path::PathBuf;
@@ -26,6 +27,17 @@ pub(crate) struct KeyFlags {
     pub(crate) yes: bool,
 }
 
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(crate) enum HolderVerb {
+    /// Approve, or start if nothing is pending.
+    #[default]
+    Approve,
+    /// Start even if the proposals of others are pending.
+    Start,
+    Cancel,
+    Withdraw,
+}
+
 /// What a holder's command asks for.
 #[derive(Default)]
 pub(crate) struct HolderIntent<'a> {
@@ -33,7 +45,7 @@ pub(crate) struct HolderIntent<'a> {
     pub(crate) typed: TypedFlags,
     /// The ceremony to start if none of this kind is pending, and the parameters of that request.
     pub(crate) start: Option<(Json, Json)>,
-    pub(crate) cancels: bool,
+    pub(crate) verb: HolderVerb,
     pub(crate) follows: bool,
     pub(crate) yes: bool,
 }
@@ -42,7 +54,11 @@ impl KeyFlags {
     pub(crate) fn intent<'a>(&self, kind: Option<&'a str>, cancels: bool) -> HolderIntent<'a> {
         HolderIntent {
             kind,
-            cancels,
+            verb: if cancels {
+                HolderVerb::Cancel
+            } else {
+                HolderVerb::Approve
+            },
             yes: self.yes,
             ..HolderIntent::default()
         }
@@ -50,36 +66,63 @@ impl KeyFlags {
 }
 
 impl HolderIntent<'_> {
+    /// The action and its ceremony; `None` if there is nothing to do.
+    fn select(&self, state: &Json) -> Result<Option<(&'static str, Json)>, Failure> {
+        let mut found = of_kind(state, self.kind);
+        let starts = match self.verb {
+            HolderVerb::Approve => found.is_empty() || self.typed.is_new_proposal(state, &found),
+            verb => verb == HolderVerb::Start,
+        };
+        if let Some((plan, _)) = self.start.as_ref().filter(|_| starts) {
+            return Ok(Some(("start", plan.clone())));
+        }
+        if self.verb == HolderVerb::Cancel && found.iter().any(|one| one["own"] == true) {
+            found.retain(|one| one["own"] == true);
+        }
+        let Some(mut pending) = self.typed.pick(found)?.cloned() else {
+            return Ok(None);
+        };
+        pending["names"] = proposed_names(
+            pending
+                .get("proposed")
+                .unwrap_or(&state["holders"]["proposed"]),
+        );
+        let action = match self.verb {
+            HolderVerb::Cancel if pending["cause"].is_string() => "withdraw",
+            HolderVerb::Cancel => "cancel",
+            HolderVerb::Withdraw => "withdraw",
+            HolderVerb::Approve | HolderVerb::Start => "approve",
+        };
+        Ok(Some((action, pending)))
+    }
+
+    async fn show_idle(&self, session: &Session, state: &Json) -> Result<(), Failure> {
+        // Like a share, a key that comes too late is no error.
+        if self.kind == Some("unseal") {
+            return unseal::show(session, &session.get("sys/seal-status").await?).await;
+        }
+        show_outcomes(session, state)?;
+        choose(state, self.kind, &self.typed)?;
+        session.out.done(if state["root_token"].is_object() {
+            generate_root::COLLECT
+        } else {
+            NOTHING
+        })
+    }
+
     pub(crate) async fn run(self, mut channel: HolderChannel<'_>) -> Result<(), Failure> {
         let (session, mut state) = (channel.session, channel.status.clone());
         offer_recovery(&mut state, &channel.status["recovery"], self.kind);
-        let (action, mut pending, parameters) = match (choose(&state, self.kind), &self.start) {
-            (Ok(Some(one)), _) if self.cancels => ("cancel", one.clone(), None),
-            (Ok(Some(one)), _) => ("approve", one.clone(), None),
-            (_, Some((plan, body))) if !self.cancels => ("start", plan.clone(), Some(body)),
-            // Like a share, a key that comes too late is no error.
-            _ if self.kind == Some("unseal") => {
-                return unseal::show(session, &session.get("sys/seal-status").await?).await;
-            }
-            (Err(failure), _) => return Err(failure),
-            _ if state["root_token"].is_object() => {
-                return session.out.done(generate_root::COLLECT);
-            }
-            _ => return session.out.done(NOTHING),
+        let Some((action, mut pending)) = self.select(&state)? else {
+            return self.show_idle(session, &state).await;
         };
-        if action != "start" {
-            pending["names"] = proposed_names(&state["holders"]["proposed"]);
-        }
         pending["current"] = state["holders"]["holders"].clone();
         let kind = plain_text(&pending["ceremony"]["kind"]);
-        let (sets, list): (&[&str], _) = match kind == "verify-shares" {
-            true if self.cancels => (&["active", "next"], "next"),
-            true => (&["next"], "next"),
-            false => (&["active", "next"], "holders"),
-        };
-        let names = Holders::read(&state["holders"][list]);
+        let is_next = kind == "verify-shares" || pending["set"] == "next";
+        let names = Holders::read(&state["holders"][if is_next { "next" } else { "holders" }]);
         if !session.out.is_json() {
             show_cluster(session, &state, &session.get("sys/share-set").await?)?;
+            show_outcomes(session, &state)?;
             introduce(session, &pending, Some(&state["recovery"]))?;
             show_participants(session, &pending, &names)?;
         } else if !self.yes {
@@ -88,20 +131,25 @@ impl HolderIntent<'_> {
             ));
         }
         self.typed.check(&pending)?;
-        let share = channel.share(sets)?.0.to_hex();
+        let shares = channel.shares(kind == "verify-shares" && action == "approve")?;
         let you = one_line(&plain_text(&state["you"]["name"]));
-        input::confirm(&format!("{you}, do you {action} this ceremony?"), self.yes)?;
-        let seen = fingerprint(&pending["ceremony"]).replace(' ', "");
-        let request = |_: &Json| match parameters {
-            Some(all) => {
-                json!({ "action": action, "kind": kind, "share": *share, "parameters": all })
+        let verb = action.replace("withdraw", "withdraw your approval of");
+        input::confirm(&format!("{you}, do you {verb} this ceremony?"), self.yes)?;
+        let mut request = json!({ "action": action, "kind": kind });
+        match &self.start {
+            Some((_, parameters)) if action == "start" => {
+                request["parameters"] = parameters.clone()
             }
-            None => json!({ "action": action, "kind": kind, "share": *share, "fingerprint": seen }),
-        };
-        let result = channel.send(request).await?;
-        drop(share);
+            _ => request["fingerprint"] = fingerprint(&pending["ceremony"]).replace(' ', "").into(),
+        }
+        if let Some(nodes) = pending["ceremony"].get("nodes") {
+            request["nodes"] = nodes.clone();
+        }
+        let result = channel.act(request, &shares).await?;
+        drop(shares);
         match kind.as_str() {
-            _ if self.cancels => return session.out.done("Canceled."),
+            _ if action == "withdraw" => return show_withdrawal(session, &result),
+            _ if action == "cancel" => return session.out.done("Canceled."),
             "generate-root" => return self.collect(channel, &result, &names).await,
             "unseal" => unseal::show(session, &result).await?,
             "recover" => recover::show_approval(session, &state["recovery"], &result)?,
@@ -127,8 +175,8 @@ impl HolderIntent<'_> {
         names: &Holders,
     ) -> Result<(), Failure> {
         let session = channel.session;
-        let pending = choose(&channel.status, Some("generate-root")).unwrap_or_default();
-        if let Some(pending) = pending {
+        let mut pending = elements(&channel.status["pending"]).iter();
+        if let Some(pending) = pending.find(|one| one["ceremony"]["id"] == result["nonce"]) {
             link::identify(session, &result["nonce"]).await;
             link::offer(session, "").await;
             let is_own = pending["recipient_name"] == channel.status["you"]["name"];
@@ -145,4 +193,19 @@ impl HolderIntent<'_> {
         }
         generate_root::show(session, result)
     }
+}
+
+fn show_withdrawal(session: &Session, result: &Json) -> Result<(), Failure> {
+    for node in elements(&result["nodes"])
+        .iter()
+        .filter(|node| node["error"].is_string())
+    {
+        print_stderr(&format!(
+            "warning: node {} did not answer, and may still count your approval; repeat this later",
+            node["node_id"]
+        ));
+    }
+    session.out.done(
+        "Your approval is withdrawn. The ceremony stays pending, with the approvals of the others.",
+    )
 }

@@ -1,5 +1,6 @@
 //! `holdfast ceremony transcript`.
 
+use super::channel::HolderChannel;
 use crate::failure::{Failure, cannot};
 use crate::input;
 use crate::new_file::NewFile;
@@ -12,7 +13,7 @@ use std::path::PathBuf;
 
 /// Save the signed transcript of recent ceremonies: what was done, when, with which shares.
 ///
-/// Requires a token with `sudo`, or a key share. Save a copy after each ceremony: the cluster keeps
+/// Requires a token with `sudo`, --key, or a key share. Save a copy after each ceremony: the cluster keeps
 /// only the last 100, and an attacker with a node's certificate can delete them.
 #[derive(Args)]
 pub(super) struct Transcript {
@@ -21,16 +22,29 @@ pub(super) struct Transcript {
     out: Option<PathBuf>,
     /// Key share, or `-` for standard input. Prompted for if omitted and your token lacks `sudo`.
     share: Option<String>,
+    /// Private key file of a named key holder, in place of a share.
+    #[arg(long, value_name = "FILE", conflicts_with = "share")]
+    key: Option<PathBuf>,
 }
 
 impl Transcript {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let file = match fetch(session, None).await {
-            Err(CallError::Refused(refusal)) if refusal.status == 403 => {
-                let share = input::secret(self.share.as_deref(), "Your share (hidden): ")?;
-                fetch(session, Some(&share)).await?
+        let file = if let Some(key) = &self.key {
+            let mut channel = HolderChannel::open(session, key).await?;
+            let share = [channel.share(&["active", "next"])?.0.to_hex()];
+            plain_text(
+                &channel
+                    .act(json!({ "action": "transcripts" }), &share)
+                    .await?["file"],
+            )
+        } else {
+            match fetch(session, None).await {
+                Err(CallError::Refused(refusal)) if refusal.status == 403 => {
+                    let share = input::secret(self.share.as_deref(), "Your share (hidden): ")?;
+                    fetch(session, Some(&share)).await?
+                }
+                fetched => fetched?,
             }
-            fetched => fetched?,
         };
         let Some(path) = &self.out else {
             return if session.out.is_json() {

@@ -83,16 +83,21 @@ impl Verify {
 
 /// A rekey that needs verification has only created shares. The later entries say what became of them.
 fn outcome(ceremony: &Json, later: &[Json]) -> &'static str {
-    let ending = |one: &Json| {
+    let ending = |later: &Json| {
+        let one = &later["ceremony"];
         let kinds = [&one["kind"], &one["cancelled"]["kind"]].map(Json::as_str);
         match kinds {
             [Some("verify-shares"), _] => Some("Approved, and later verified"),
-            [_, Some("rekey" | "verify-shares")] => Some("Approved, but later canceled"),
+            [_, Some("verify-shares")] => match later["result"]["outcome"].as_str() {
+                Some("reset") => None,
+                Some("superseded") => Some("Approved, but later superseded"),
+                _ => Some("Approved, but later canceled"),
+            },
             [Some("rekey"), _] => Some("Approved, but never verified"),
             _ => None,
         }
     };
-    match later.iter().find_map(|one| ending(&one["ceremony"])) {
+    match later.iter().find_map(ending) {
         _ if ceremony["kind"] == "cancel" => "Canceled",
         _ if ceremony["verify"] != true => "Completed",
         ending => ending.unwrap_or("Approved, but not verified"),

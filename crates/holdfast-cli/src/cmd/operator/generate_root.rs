@@ -2,12 +2,16 @@
 
 use crate::cli::EXIT_REFUSED;
 use crate::cmd::ceremony::consent::{self, TypedFlags};
-use crate::cmd::ceremony::{channel::HolderChannel, link, named::KeyFlags};
+use crate::cmd::ceremony::{
+    channel::HolderChannel,
+    link,
+    named::{HolderVerb, KeyFlags},
+};
 use crate::failure::Failure;
 use crate::input;
 use crate::output::plain_text;
 use crate::recipient::Holder;
-use crate::response::without_nulls;
+use crate::response::{elements, without_nulls};
 use crate::session::Session;
 use crate::vault;
 use base64::Engine;
@@ -33,7 +37,7 @@ pub(crate) struct GenerateRoot {
     #[command(flatten)]
     holder: KeyFlags,
     /// With --key, do not wait for the token. Collect it later with --status --key.
-    #[arg(long, requires = "key", conflicts_with_all = ["share", "otp", "init", "generate_otp"])]
+    #[arg(long, requires = "key", conflicts_with_all = ["share", "otp", "generate_otp"])]
     no_wait: bool,
     /// TTL of the token, at most 24h; 1h by default.
     #[arg(long, value_name = "DURATION")]
@@ -41,7 +45,8 @@ pub(crate) struct GenerateRoot {
     /// Only show the progress.
     #[arg(long, conflicts_with_all = ["share", "cancel", "decode"])]
     status: bool,
-    /// Cancel the root token generation. Requires a key share.
+    /// Cancel the root token generation. Requires a token with `sudo` or a key share. A named holder can
+    /// cancel only their own.
     #[arg(long, conflicts_with = "decode")]
     cancel: bool,
     /// Decode this encoded token offline. The OTP is prompted for, or read from standard input.
@@ -50,8 +55,9 @@ pub(crate) struct GenerateRoot {
     /// One-time password that encodes the token. Other local users can see arguments.
     #[arg(long, value_name = "OTP", conflicts_with = "key")]
     otp: Option<String>,
-    /// Start the generation with a token that has `sudo`, without submitting a share.
-    #[arg(long, conflicts_with_all = ["share", "key", "status", "cancel", "decode"])]
+    /// Start the generation with a token that has `sudo`, without submitting a share. With --key, start
+    /// your own beside the pending ones.
+    #[arg(long, conflicts_with_all = ["share", "status", "cancel", "decode"])]
     init: bool,
     /// PGP public key, age recipient, or file with one, to encrypt the token to.
     #[arg(long, value_name = "FILE_OR_KEY", conflicts_with = "otp")]
@@ -102,7 +108,7 @@ impl GenerateRoot {
             self.otp.is_some().then_some(Json::Null),
         );
         let body = without_nulls(&json!({ "otp": self.otp, "pgp_key": key, "ttl": ttl })).into();
-        if self.init {
+        if self.init && self.holder.key.is_none() {
             TypedFlags::default()
                 .with("--nonce", "id", nonce)
                 .warn_unused("--init");
@@ -142,7 +148,12 @@ impl GenerateRoot {
         if self.status {
             typed.warn_unused("--status");
             let attempt = channel.session.get(ATTEMPT).await?;
-            return match attempt["started"] != true && status["root_token"].is_object() {
+            // The proposal of another holder must not hide this one's token.
+            let awaits_newer = elements(&status["pending"]).iter().any(|one| {
+                one["recipient_name"] == status["you"]["name"]
+                    && (one["own"] == true || one["proposed_by"].is_null())
+            });
+            return match !awaits_newer && status["root_token"].is_object() {
                 true => channel.show_token(),
                 false => show_progress(channel.session, &attempt),
             };
@@ -151,6 +162,9 @@ impl GenerateRoot {
         let plan = json!({ "required": status["holders"]["threshold"], "ceremony": plan, "recipient_name": name });
         let mut intent = self.holder.intent(Some("generate-root"), self.cancel);
         (intent.typed, intent.start, intent.follows) = (typed, Some((plan, body)), !self.no_wait);
+        if self.init {
+            intent.verb = HolderVerb::Start;
+        }
         intent.run(channel).await
     }
 
@@ -163,7 +177,15 @@ impl GenerateRoot {
         mut body: Json,
     ) -> Result<(), Failure> {
         let given = self.share.as_deref();
-        let status = consent::status(session, ATTEMPT, self.nonce.as_deref()).await?;
+        let status = typed
+            .status(
+                session,
+                ATTEMPT,
+                self.nonce.as_deref(),
+                &["generate-root"],
+                !self.cancel,
+            )
+            .await?;
         let recipient = status["pgp_fingerprint"]
             .as_str()
             .filter(|name| !name.is_empty());

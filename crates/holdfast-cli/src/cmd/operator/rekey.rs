@@ -5,7 +5,11 @@ use super::share_number;
 use crate::cli::EXIT_REFUSED;
 use crate::cmd::ceremony::consent::{self, TypedFlags};
 use crate::cmd::ceremony::{
-    channel::HolderChannel, custody, describe::explain, link, named::KeyFlags,
+    channel::HolderChannel,
+    custody,
+    describe::explain,
+    link,
+    named::{HolderVerb, KeyFlags},
 };
 use crate::failure::Failure;
 use crate::output::plain_text;
@@ -26,7 +30,8 @@ use serde_json::{Map, Value as Json, json};
 /// With --holder, a token with `sudo` is enough to start, and the threshold stays unless you set it.
 /// With --key, the named holders stay unless you set others.
 ///
-/// The rekey is shown before the prompt. Flags that differ from a pending one are refused.
+/// The rekey is shown before the prompt. Flags that differ from a pending one are refused, but
+/// where holders have names, other holders in --holder start another proposal.
 #[derive(Args)]
 pub(crate) struct Rekey {
     /// Key share, or `-` for standard input. Prompted for if omitted.
@@ -45,12 +50,13 @@ pub(crate) struct Rekey {
     /// Only show the progress.
     #[arg(long, conflicts_with_all = ["share", "verify", "cancel"])]
     status: bool,
-    /// Cancel the rekey and keep the current shares. Requires a key share.
+    /// Cancel the rekey and keep the current shares. Requires a token with `sudo` or a key share. A named
+    /// holder can cancel only their own proposal, until it is approved.
     #[arg(long, conflicts_with = "verify")]
     cancel: bool,
     /// Start the rekey with a token that has `sudo`, without submitting a share. The new shares
-    /// then need verification only if --verify is set.
-    #[arg(long, conflicts_with_all = ["share", "key", "status", "cancel"])]
+    /// then need verification only if --verify is set. With --key, start your own proposal beside the pending ones.
+    #[arg(long, conflicts_with_all = ["share", "status", "cancel"])]
     init: bool,
     /// Back up the encrypted shares at sys/rekey/backup.
     #[arg(long, hide = true)]
@@ -71,7 +77,8 @@ impl Rekey {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let (mut body, holders) = self.shamir.request()?;
         let is_named = !self.shamir.named.is_empty();
-        body["require_verification"] = (self.verify || !self.init || is_named).into();
+        body["require_verification"] =
+            (self.verify || !self.init || is_named || self.holder.key.is_some()).into();
         body["backup"] = self.backup.into();
         let mut typed = self.shamir.typed(if is_named { &[] } else { &holders });
         typed = typed.with("--backup", "backup", self.backup.then_some(true));
@@ -86,10 +93,17 @@ impl Rekey {
                 typed = self.name_holders(&holders, list, typed, &mut plan, &mut body)?;
             }
             plan["required"] = list["threshold"].clone();
-            let verifies = self.verify || (self.cancel && list["next"].is_array());
+            let has_rekey = elements(&channel.status["pending"])
+                .iter()
+                .any(|one| one["ceremony"]["kind"] == "rekey");
+            let verifies =
+                self.verify && !self.init || self.cancel && list["next"].is_array() && !has_rekey;
             let kind = if verifies { "verify-shares" } else { "rekey" };
             let mut intent = self.holder.intent(Some(kind), self.cancel);
             intent.typed = typed.with("--nonce", "id", self.nonce);
+            if self.init {
+                intent.verb = HolderVerb::Start;
+            }
             intent.start = (!verifies).then_some((plan, body));
             return intent.run(channel).await;
         }
@@ -167,6 +181,23 @@ impl Rekey {
         Ok(typed.with("the default of --threshold", "threshold", implied))
     }
 
+    async fn status(&self, session: &Session, typed: &TypedFlags) -> Result<Json, Failure> {
+        let (path, kinds): (_, &[&str]) = match (self.verify, self.cancel) {
+            (true, _) => (VERIFY, &[]),
+            (_, true) => (INIT, &["rekey", "verify-shares"]),
+            _ => (INIT, &["rekey"]),
+        };
+        typed
+            .status(
+                session,
+                path,
+                self.nonce.as_deref(),
+                kinds,
+                !self.verify && !self.cancel,
+            )
+            .await
+    }
+
     async fn submit(
         &self,
         session: &Session,
@@ -195,8 +226,7 @@ impl Rekey {
             typed.with("--nonce", "id", nonce).warn_unused("--status");
             return show_progress(session, &session.get(INIT).await?).await;
         }
-        let status =
-            consent::status(session, if self.verify { VERIFY } else { INIT }, nonce).await?;
+        let status = self.status(session, &typed).await?;
         let is_verifying = self.verify
             || status["verification_nonce"]
                 .as_str()

@@ -22,7 +22,8 @@ pub(crate) struct Unseal {
     share: Option<String>,
     #[command(flatten)]
     holder: KeyFlags,
-    /// Reset the unseal progress on all nodes. Requires a valid share, which is not counted.
+    /// Reset the unseal progress on all nodes. Requires a valid share, which is not counted. A named
+    /// holder withdraws only their own approval.
     #[arg(long)]
     reset: bool,
 }
