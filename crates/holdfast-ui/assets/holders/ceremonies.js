@@ -4,10 +4,10 @@
 // never adds, replaces or reorders cards that can be approved: it asks the holder to look again.
 
 import { grouped, toHex, toText } from "./bytes.js";
-import { KEY_NAMES, KINDS, custodyList, facts, handouts, localTime, objection, progress } from "./describe.js";
+import { KEY_NAMES, KINDS, custodyList, facts, handouts, hasSucceeded, localTime, objection, outcomeRow, outcomeText, progress } from "./describe.js";
 import { parseHolder, usePasskey } from "./keys.js";
 import { begin, byId, cluster, element, field, handler, messageOf, offerOtherWays, onKeyFile, say, step } from "./page.js";
-import { HolderSession, shareFor } from "./session.js";
+import { HolderSession, sharesFor } from "./session.js";
 
 /** @import { Pending, Reply, Status } from "./session.js" */
 
@@ -61,48 +61,60 @@ function conclude(reply, text) {
   say("good", text);
 }
 
-/** @param {"approve" | "cancel" | "start"} action @param {string} kind @param {object} rest */
+/** @param {"approve" | "cancel" | "start" | "withdraw"} action @param {string} kind @param {object} rest */
 async function act(action, kind, rest) {
   const own = unlocked();
-  const share = toHex(await own.decryptShare(shareFor(status, action === "approve" ? kind : undefined)));
-  const reply = await own.send(() => ({ action, kind, share, ...rest }));
+  // A node of an earlier release, which has no outcomes, refuses a second share.
+  const shares = sharesFor(status, action === "approve" ? kind : undefined).slice(0, status.outcomes ? 2 : 1);
+  const [share, other_share] = await Promise.all(shares.map((one) => own.decryptShare(one).then(toHex)));
+  const reply = await own.send(() => ({ action, kind, share, other_share, ...rest }));
   // After the last approval, the other nodes still count as sealed for a moment. If one stays so, the next poll says it.
   const isLast = status.pending.some((one) => one.ceremony.kind === kind && one.participants.length + 1 >= one.required);
-  if (isLast && reply.result?.sealed === false) {
+  if (action === "approve" && isLast && reply.result?.sealed === false) {
     reply.status.pending = reply.status.pending.filter((one) => one.ceremony.kind !== "unseal" || one.participants.length);
   }
   const isPending = reply.status.pending.some((one) => one.ceremony.kind === kind);
   const isComplete = kind === "unseal" ? !isPending : reply.result?.complete || reply.result?.recovered;
   const text = (isComplete && KINDS[kind]?.done) || "Your approval is counted.";
   for (const folded of byId("unlocked").querySelectorAll("details")) folded.open = false;
-  conclude(reply, action === "cancel" ? "The ceremony is canceled." : text);
+  conclude(reply, { approve: text, start: text, cancel: "The ceremony is canceled.", withdraw: "Your approval is withdrawn." }[action]);
+  if (action === "withdraw" && reply.result?.nodes?.some((node) => node.error)) say("bad", "A node did not answer, and may still count your approval. Tell your operator.");
 }
 
 /** @param {Pending} pending */
-function hasApproved({ ceremony, participants }) {
-  return participants.some((one) => one.share === shareFor(status, ceremony.kind)?.share);
+function hasApproved({ ceremony, participants, set_id }, at = status) {
+  const own = sharesFor(at, ceremony.kind).find((share) => !set_id || share.set_id === set_id);
+  return participants.some((one) => one.share === own?.share);
 }
 
-/** @param {Pending} pending */
-function ceremonyCard(pending) {
-  const { fingerprint, ceremony: { kind } } = pending;
+/** What a holder who disagrees can do. @param {Pending} pending */
+function wayOut(pending) {
+  const { fingerprint, own, ceremony: { kind, nodes } } = pending;
+  /** @param {"cancel" | "withdraw"} action @param {string} label */
+  const button = (action, label) => element("button", { className: "bad wide", onclick: handler(() => act(action, kind, { fingerprint, nodes })) }, label);
+  if (own) return button("cancel", "Cancel my proposal");
+  if (hasApproved(pending) && kind !== "verify-shares" && kind !== "recover") return button("withdraw", "Withdraw my approval");
+  return element("p", {}, "Do not approve it. Call your operator and the other holders now: one holder cannot cancel it.");
+}
+
+/** @param {Pending} pending @param {number} at @param {Pending[]} all */
+function ceremonyCard(pending, at, all) {
+  const { fingerprint, ceremony: { kind, nodes } } = pending;
+  const id = `ceremony-${kind}${all.findIndex((one) => one.ceremony.kind === kind) === at ? "" : `-${at}`}`;
   const { title = kind, text = "", button = "", consent = "" } = KINDS[kind] ?? {};
   const problem = objection(pending, status);
   const approvals = element("div", { className: "approvals" });
-  const card = element("fieldset", { className: "card", id: `ceremony-${kind}` }, element("h2", {}, title), element("p", {}, text));
+  const card = element("fieldset", { className: "card", id }, element("h2", {}, title), element("p", {}, text));
   card.append(problem ? element("p", { className: "notice bad" }, problem) : facts(pending, status), approvals);
-  if (!problem && shareFor(status, kind) && !hasApproved(pending)) {
+  if (!problem && !hasApproved(pending)) {
     // The second half of a double tap must not hit a button that has just appeared.
     const approve = element("button", { className: "primary wide", disabled: true }, button);
     setTimeout(() => (approve.disabled = false), DOUBLE_TAP_MS);
-    card.append(element("form", { onsubmit: handler(() => act("approve", kind, { fingerprint })) },
+    card.append(element("form", { onsubmit: handler(() => act("approve", kind, { fingerprint, nodes })) },
       consent && element("label", { className: "check" }, element("input", { type: "checkbox", required: true }), consent),
       approve));
   }
-  if (kind !== "unseal" && kind !== "recover") {
-    card.append(element("details", {}, element("summary", {}, "I did not expect this"),
-      element("button", { className: "bad wide", onclick: handler(() => act("cancel", kind, { fingerprint })) }, "Cancel it for everybody")));
-  }
+  card.append(element("details", {}, element("summary", {}, "I did not expect this"), wayOut(pending)));
   return { fingerprint, card, approvals };
 }
 
@@ -129,7 +141,7 @@ function update() {
     card.disabled = !current;
     if (current) fill(approvals, progress(current, status));
     // A node that restarts forgets approvals, and the holder then needs the button again.
-    const lacksButton = current && !card.querySelector("form, .notice") && shareFor(status, current.ceremony.kind) && !hasApproved(current);
+    const lacksButton = current && !card.querySelector("form, .notice") && !hasApproved(current);
     if (!current || lacksButton) isOutdated = true;
   }
   byId("changed").hidden = !isOutdated;
@@ -140,10 +152,24 @@ function update() {
   const [title, text] = isOutdated ? ["A ceremony waits for your approval", "Tap “Show it” below."] : ["Nothing waits for your approval", health];
   fill(byId("idle"), [element("h2", {}, title), element("p", { className: "muted" }, text)]);
   byId("prove").hidden = byId("more").hidden = status.sealed;
+  byId("history").hidden = !status.outcomes?.length;
+  fill(byId("outcomes"), status.outcomes?.map(outcomeRow) ?? []);
   fill(byId("custody"), custodyList(status.holders));
   byId("root-token").hidden = !status.root_token;
   if (byId("token").dataset.id !== status.root_token?.id) byId("token").textContent = "";
   byId("token-expires").textContent = status.root_token ? localTime(status.root_token.expires) : "";
+}
+
+/** Replaces "Your approval is counted" when that is no longer the latest news. @param {Status} before */
+function announceChanges(before) {
+  for (const former of before.pending.filter((one) => one.ceremony.id && hasApproved(one, before))) {
+    const { kind, id } = former.ceremony;
+    const current = status.pending.find(({ ceremony }) => ceremony.kind === kind && ceremony.id === id);
+    const ended = status.outcomes?.find((one) => one.id === id);
+    if (ended) say(hasSucceeded(ended) ? "good" : "bad", outcomeText(ended));
+    else if (!current) say("bad", "The ceremony is no longer pending, and this node does not know how it ended. Look again later.");
+    else if (!hasApproved(current)) say("bad", "Your approval no longer counts. Approve again.");
+  }
 }
 
 async function poll() {
@@ -155,6 +181,7 @@ async function poll() {
     const reply = isWanted() && (await session?.send());
     if (!reply || !isWanted()) return;
     status = reply.status;
+    announceChanges(before);
     if (cards.length && !offered().length) render();
     else update();
   } catch (error) {

@@ -3,7 +3,7 @@
 import { armored, grouped } from "./bytes.js";
 import { element, fileUrl } from "./page.js";
 
-/** @import { Custody, Holder, Pending, Result, Status } from "./session.js" */
+/** @import { Custody, Holder, Outcome, Pending, Result, Status } from "./session.js" */
 /** @typedef {[label: string, value: Node | string]} Fact */
 
 /** `consent` is what the holder must tick first. @type {Record<string, { title: string, text: string, button: string, done: string, consent?: string } | undefined>} */
@@ -46,6 +46,13 @@ export const KINDS = {
 /** @type {Record<string, string>} */
 export const KEY_NAMES = { passkey: "passkey", recovery: "recovery key", file: "key file", share: "plain share", ceremony: "in a ceremony" };
 
+/** @type {Record<string, string>} */
+const CAUSES = {
+  start: "Nodes have started, restarted or joined.",
+  seal: "⚠ An operator sealed the cluster, as in an attack. Ask whether the danger is over.",
+  restore: "⚠ A backup was restored. Ask whether that was intended.",
+};
+
 /** @param {string} time */
 export const localTime = (time) => new Date(time).toLocaleString([], { dateStyle: "medium", timeStyle: "short" });
 /** @param {{ name: string | null, share: number }} holder */
@@ -70,20 +77,30 @@ function holderChanges(before, after) {
 }
 
 /** Why a ceremony cannot be approved here, or nothing. @param {Pending} pending @param {Status} status */
-export function objection({ ceremony }, { holders }) {
+export function objection({ ceremony, proposed }, { holders, shares, you }) {
   if (!KINDS[ceremony.kind]) return "This page cannot describe this ceremony. Reload it.";
-  const matches = String(holders.proposed?.map((holder) => holder.fingerprint)) === String(ceremony.recipients);
+  if (ceremony.kind === "verify-shares" && !shares.some((share) => share.set === "next")) {
+    return holders.next?.some((holder) => holder.name === you.name)
+      ? "This is your old key. Tap Lock, and continue with your new passkey or your new recovery key."
+      : "You are not among the new holders. Your key stops working when they have all verified their shares.";
+  }
+  const matches = String(proposed?.map((holder) => holder.fingerprint)) === String(ceremony.recipients);
   return ceremony.kind === "rekey" && ceremony.named && !matches ? "The new holders do not match this rekey. Tell your operator." : "";
 }
 
 /** @param {Pending} pending @param {Status} status @returns {Generator<Fact>} */
 function* parameters(pending, { holders, recovery }) {
-  const { kind, shares, threshold, recipients = [], named, verify, backup, ttl, recipient, ...others } = pending.ceremony;
+  const { kind, shares, threshold, recipients = [], named, verify, backup, ttl, recipient, nodes = [], cause, sealed_at, ...others } = pending.ceremony;
+  if (pending.proposed_by) yield ["Proposed by", pending.proposed_by];
+  if (cause) yield ["Cause", CAUSES[cause] ?? cause];
+  if (sealed_at) yield ["Sealed at", localTime(sealed_at)];
   if (kind === "unseal") yield ["Sealed nodes", pending.sealed_nodes?.join(", ") ?? ""];
+  const silent = nodes.filter((node) => !pending.sealed_nodes?.includes(node));
+  if (silent.length) yield ["Also, if they answer", silent.join(", ")];
   if (shares) yield ["Needed to unseal", `${threshold ?? pending.new_threshold} of ${shares} holders (now ${holders.threshold} of ${holders.holders.length})`];
   if (kind === "verify-shares" && holders.next) yield ["Holders", holderChanges(holders.holders, holders.next)];
   if (kind === "rekey") {
-    if (named) yield ["Holders", holderChanges(holders.holders, holders.proposed ?? [])];
+    if (named) yield ["Holders", holderChanges(holders.holders, pending.proposed ?? [])];
     else yield ["Warning", "All named holders are removed, and your passkey stops working."];
     if (!named) yield ["Encrypted to", recipients.join("\n") || "Nobody: the last holder to approve sees all shares in plaintext"];
     if (new Set(recipients).size < recipients.length) yield ["Warning", "One recipient gets several shares."];
@@ -104,8 +121,9 @@ function* parameters(pending, { holders, recovery }) {
   // The holder also approves parameters that a newer node has added.
   for (const [name, value] of Object.entries(others)) if (name !== "id" && name !== "last_seal") yield [name, JSON.stringify(value)];
   if (pending.expires) yield ["Approve before", localTime(pending.expires)];
-  // An unseal has no parameters. The terminal and the form for plain shares show that of the share set too.
-  yield ["Fingerprint", code(grouped(kind === "unseal" ? holders.share_set : pending.fingerprint))];
+  yield ["Fingerprint", code(grouped(pending.fingerprint))];
+  // The form for plain shares shows only this one.
+  if (kind === "unseal") yield ["Share set", code(grouped(holders.share_set))];
 }
 
 /** @param {Pending} pending @param {Status} status */
@@ -123,6 +141,22 @@ export function progress({ participants, required, waiting_for }, { you }) {
     element("p", { className: "muted" }, others.length ? `Whom to call: ${others.join(", ")}` : "Nobody else is left to call."),
   ];
 }
+
+/** @param {Outcome} ended */
+export const hasSucceeded = ({ outcome }) => outcome === "completed" || outcome === "approved";
+
+/** @param {Outcome} ended */
+export function outcomeText({ kind, outcome, by }) {
+  /** @type {Record<string, string>} */
+  const effects = { superseded: "Another change of the shares took its place.", reset: "Every holder must verify again." };
+  if (kind === "verify-shares") Object.assign(effects, { completed: KINDS[kind]?.done, cancelled: "The new shares were discarded, and no key was revoked." });
+  return `${KINDS[kind]?.title ?? kind}: ${outcome}${by?.length ? ` by ${by.join(", ")}` : ""}. ${effects[outcome] ?? ""}`;
+}
+
+/** @param {Outcome} ended */
+export const outcomeRow = (ended) => element("li", {},
+  element("span", { className: "grow" }, outcomeText(ended), element("small", {}, localTime(ended.time))),
+  element("span", { className: `tag ${hasSucceeded(ended) ? "good" : "warn"}` }, ended.outcome));
 
 /** @param {Custody} custody */
 export function custodyList({ holders, recent, wanted, days, threshold, share_set }) {

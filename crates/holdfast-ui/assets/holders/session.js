@@ -10,18 +10,21 @@ import { holderLine, recipient } from "./keys.js";
  *   proved_with: string | null, recent: boolean }} Holder
  * @typedef {{ share_set: string, threshold: number, holders: Holder[], recent: number | null, wanted: number, days: number,
  *   next: Holder[] | null, proposed: Holder[] | null }} Custody
- * @typedef {{ kind: string, recipients?: string[], [parameter: string]: unknown }} Ceremony
+ * @typedef {{ kind: string, recipients?: string[], nodes?: number[], cause?: string, sealed_at?: string | null,
+ *   [parameter: string]: unknown }} Ceremony
  * @typedef {{ ceremony: Ceremony, fingerprint: string, required: number, approvals?: number, waiting_for: string[],
  *   participants: { share: number, name: string | null }[], recipient_name?: string | null, sealed_nodes?: number[],
- *   new_threshold?: number, expires?: string }} Pending
+ *   new_threshold?: number, expires?: string, set_id?: string, proposed?: Holder[], proposed_by?: string | null, own?: boolean }} Pending
+ * @typedef {{ kind: string, id: string, outcome: string, time: string, by: string[] }} Outcome
  * @typedef {{ last_index: number, last_time: string,
  *   members: { node_id: number, region: string, stays: boolean, last_index: number | null }[] }} RecoveryPlan
  * @typedef {{ set: string, set_id: string, share: number, encrypted: string }} EncryptedShare
  * @typedef {{ cluster_id: string, cluster_name: string, sealed: boolean, has_leader: boolean, pending: Pending[],
  *   recovery: RecoveryPlan | null, you: { name: string, kind: string }, holders: Custody, shares: EncryptedShare[],
- *   root_token: { id: string, encrypted: string, expires: string } | null }} Status
+ *   root_token: { id: string, encrypted: string, expires: string } | null, outcomes?: Outcome[], proposals?: boolean }} Status
  * @typedef {{ sealed?: boolean, complete?: boolean, recovered?: boolean, keys?: string[], keys_base64?: string[],
- *   holders?: { name: string, needs_copy: boolean }[], encoded_token?: string, pgp_fingerprint?: string }} Result
+ *   holders?: { name: string, needs_copy: boolean }[], encoded_token?: string, pgp_fingerprint?: string,
+ *   nodes?: { node_id: number, error?: string }[] }} Result
  * @typedef {{ status: Status, result: Result | null }} Reply
  */
 
@@ -39,8 +42,8 @@ async function call(route, body) {
   throw new Error(`The cluster answered: ${reply?.errors?.join("; ") || `HTTP status ${response.status}`}.`);
 }
 
-/** The share with which the holder takes part in a ceremony, if any. @param {Status} status @param {string} [kind] */
-export const shareFor = (status, kind) => status.shares.find((share) => kind !== "verify-shares" || share.set === "next");
+/** The holder's shares for a ceremony: one of each valid set. @param {Status} status @param {string} [kind] */
+export const sharesFor = (status, kind) => status.shares.filter((share) => kind !== "verify-shares" || share.set === "next");
 
 export class HolderSession {
   #key;
@@ -64,9 +67,8 @@ export class HolderSession {
     });
   }
 
-  /** @param {EncryptedShare | undefined} share */
+  /** @param {EncryptedShare} share */
   decryptShare(share) {
-    if (!share) throw new Error("You have no share for this ceremony.");
     return this.decrypt("share", share.set_id, share.encrypted);
   }
 
@@ -80,8 +82,11 @@ export class HolderSession {
     /** @type {Reply} */
     const reply = JSON.parse(toText(await this.decrypt("reply", challenge, answer.reply)));
     // Fingerprints are computed here, so that they cover exactly what the page shows.
-    for (const pending of reply.status.pending) pending.fingerprint = await fingerprint(JSON.stringify(pending.ceremony));
-    for (const holder of reply.status.holders.proposed ?? []) holder.fingerprint = await fingerprint(holderLine(holder));
+    for (const pending of reply.status.pending) {
+      pending.fingerprint = await fingerprint(JSON.stringify(pending.ceremony));
+      pending.proposed ??= reply.status.holders.proposed ?? [];
+      for (const holder of pending.proposed) holder.fingerprint = await fingerprint(holderLine(holder));
+    }
     return reply;
   }
 

@@ -40,7 +40,7 @@ struct Outcome<'a> {
     form_token: String,
 }
 
-/// The API takes a share without a nonce for any ceremony, and cancels whichever is pending.
+/// The API takes a share without a nonce for any ceremony, and without named holders cancels whichever is pending.
 async fn check_shown(client: Client<'_>, form: &Form) -> Result<(), Failure> {
     let id = form.get("id");
     let is_shown = match form.get("do") {
@@ -100,14 +100,7 @@ pub(super) async fn act(browser: &Browser<'_>) -> Result<Reply, Failure> {
             } else {
                 "sys/rekey/init"
             };
-            let ask = Ask::new("DELETE", path);
-            client
-                .send(if share.is_empty() {
-                    ask
-                } else {
-                    ask.body(json!({ "key": share }))
-                })
-                .await?;
+            client.send(Ask::new("DELETE", path).body(body)).await?;
             back("cancelled")
         }
         "decode" => decode(browser, client).await,

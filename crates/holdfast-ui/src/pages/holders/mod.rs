@@ -121,9 +121,10 @@ async fn show(browser: &Browser<'_>, error: &str) -> Result<Reply, Failure> {
     }
     let ceremonies: Vec<Ceremony> = pending.iter().map(ceremony).collect();
     let is_open = |kinds: &[&str]| {
-        ceremonies
-            .iter()
-            .any(|open| kinds.contains(&open.kind.as_str()))
+        state["proposals"] != true
+            && ceremonies
+                .iter()
+                .any(|open| kinds.contains(&open.kind.as_str()))
     };
     let open = state["sealed"] == false;
     let sets = public(browser, "sys/share-set").await.unwrap_or_default();
@@ -243,6 +244,20 @@ fn parameters(kind: &str, pending: &Json) -> Vec<(&'static str, String)> {
     };
     let shares = ("New shares", plain(&about["shares"]));
     match kind {
+        "unseal" => {
+            let cause = match pending["cause"].as_str() {
+                Some("seal") => "An operator sealed the cluster, as in an attack",
+                Some("restore") => "A backup was restored",
+                _ => "Nodes have started, restarted or joined",
+            };
+            let time = pending["sealed_at"]
+                .as_str()
+                .map(|time| ("Sealed at", time.to_owned()));
+            [("Cause", cause.to_owned())]
+                .into_iter()
+                .chain(time)
+                .collect()
+        }
         "rekey" => vec![
             shares,
             ("Threshold", plain(&about["threshold"])),
