@@ -443,6 +443,8 @@ pub enum CeremonyAction {
     HolderRequest,
     /// Record a proof of custody.
     Prove,
+    /// Send a test message to the key holders' webhook.
+    TestWebhook,
 }
 
 /// Whether a handler may write. The pipeline may write in any case, for example to count the uses of a token.

@@ -480,6 +480,7 @@ fn configuration(node: &NewNode) -> Config {
         file: None,
         telemetry: TelemetrySection::default(),
         outbound: Default::default(),
+        holders: Default::default(),
         plugins: Default::default(),
         gameday: Default::default(),
         limits: Default::default(),

@@ -11,6 +11,7 @@ use holdfast_consensus::{Consensus, ReadLeases};
 use holdfast_request::{ClusterSettings, Core, SettingsReport, SettingsRevision};
 use holdfast_transport::replace_secret_file;
 use holdfast_types::NodeId;
+use serde_json::{Value as Json, json};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -69,8 +70,9 @@ impl LiveSettings {
             (self.of_cluster, self.is_copy_saved) = (read, false);
         }
         if !self.is_copy_saved {
-            let text = serde_json::json!(self.of_cluster).to_string();
-            replace_secret_file(&self.copy_file, text.as_bytes())
+            let mut copy = json!(self.of_cluster);
+            copy["holder_address"] = json!(self.of_cluster.holder_address);
+            replace_secret_file(&self.copy_file, copy.to_string().as_bytes())
                 .map_err(|error| format!("cannot write {}: {error}", self.copy_file.display()))?;
             self.is_copy_saved = true;
         }
@@ -109,6 +111,9 @@ impl LiveSettings {
 
     /// Passes changed settings to the listeners and to consensus.
     pub(crate) fn apply(&mut self) -> Result<(), String> {
+        self.report
+            .holder_address
+            .clone_from(&self.of_cluster.holder_address);
         let of_file = self.report.of_file.clone();
         let mut of_cluster = self.of_cluster.settings.clone();
         if self.ignores_cluster_proxies {
@@ -131,7 +136,13 @@ impl LiveSettings {
 fn read_copy(file: &Path) -> io::Result<SettingsRevision> {
     let copy: SettingsRevision = match std::fs::read(file) {
         Err(error) if error.kind() == ErrorKind::NotFound => SettingsRevision::default(),
-        bytes => serde_json::from_slice(&bytes?)?,
+        bytes => {
+            let copy: Json = serde_json::from_slice(&bytes?)?;
+            SettingsRevision {
+                holder_address: copy["holder_address"].as_str().map(str::to_owned),
+                ..serde_json::from_value(copy)?
+            }
+        }
     };
     TrustedProxies::of(&copy.settings).map_err(io::Error::other)?;
     Ok(copy)

@@ -228,20 +228,7 @@ async fn run_with(
     } = started;
     let mut listeners = loopback_listeners(&config, &budget.loopback).await;
     listeners.push(listener);
-    let mut background = JoinSet::new();
-    let (core, replica) = (Arc::clone(&node.core), node.consensus.clone());
-    background.spawn(async move {
-        let leads = || replica.raft_status().role == Role::Leader;
-        core.supervise("autopilot", || core.run_autopilot(leads))
-            .await;
-    });
-    if config.telemetry.probe {
-        let (core, replica) = (Arc::clone(&node.core), node.consensus.clone());
-        background.spawn(async move {
-            let leads = || replica.raft_status().role == Role::Leader;
-            core.supervise("probe", || core.run_probe(leads)).await;
-        });
-    }
+    let mut background = server_loops(&node, &config);
     let tls = listeners.iter().filter_map(Listener::tls).collect();
     let proxies = listeners.iter().map(Listener::proxies).collect();
     let upkeep = Upkeep {
@@ -394,6 +381,7 @@ async fn start_node(
     };
     let vault_metrics = config.telemetry.vault_metrics;
     let outbound = config.outbound.clone();
+    let holders = config.holders.clone();
     let plugin_directory = config.plugins.directory.clone();
     let audit_directories = config.audit.allowed_directories.clone();
     let process = crate::process::OwnProcess(config.clone());
@@ -411,6 +399,7 @@ async fn start_node(
             .with_wait_limits(wait_limits)
             .with_vault_metrics(vault_metrics)
             .with_plugins(plugin_directory)
+            .with_holders(holders, unseal_from_peers)
             .with_non_voters(non_voters)
             .with_process(process)
             .with_traces(follow_client)
@@ -534,6 +523,32 @@ pub(crate) fn load_identity(config: &Config) -> Result<Identity, StartError> {
     }
 }
 
+/// The loops that the simulator does not run by default.
+fn server_loops(node: &Assembly, config: &Config) -> JoinSet<()> {
+    let mut background = JoinSet::new();
+    let (core, replica) = (Arc::clone(&node.core), node.consensus.clone());
+    background.spawn(async move {
+        let leads = || replica.raft_status().role == Role::Leader;
+        core.supervise("autopilot", || core.run_autopilot(leads))
+            .await;
+    });
+    if config.telemetry.probe {
+        let (core, replica) = (Arc::clone(&node.core), node.consensus.clone());
+        background.spawn(async move {
+            let leads = || replica.raft_status().role == Role::Leader;
+            core.supervise("probe", || core.run_probe(leads)).await;
+        });
+    }
+    if config.holders.webhook_url_file.is_some() {
+        let core = Arc::clone(&node.core);
+        background.spawn(async move {
+            core.supervise("holders' webhook", || core.run_holder_webhook())
+                .await
+        });
+    }
+    background
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -603,6 +618,7 @@ mod tests {
             snapshots: SnapshotSection::default(),
             telemetry: TelemetrySection::default(),
             outbound: Default::default(),
+            holders: Default::default(),
             plugins: Default::default(),
             gameday: Default::default(),
             limits: Default::default(),

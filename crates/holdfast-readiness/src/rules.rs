@@ -40,7 +40,27 @@ pub(crate) fn key_shares(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     Ok(())
 }
 
+fn holder_webhook(facts: &Facts, checked: &mut Checked) {
+    // The checks of the nodes report those that are unreadable.
+    for own in facts
+        .nodes
+        .iter()
+        .flatten()
+        .filter_map(|node| node.own.as_ref().ok())
+    {
+        if let Some(error) = &own.holder_webhook_error {
+            checked.add(
+                Weight::Serious,
+                format!("Node {} cannot call the key holders ({error})", own.node_id),
+                "they may not learn that they are needed",
+                "repair the webhook, then: holdfast ceremony test-webhook",
+            );
+        }
+    }
+}
+
 pub(crate) fn key_holders(facts: &Facts, checked: &mut Checked) -> Fact<()> {
+    holder_webhook(facts, checked);
     let Ok((counts, roster)) = facts
         .holders
         .as_ref()
@@ -52,15 +72,41 @@ pub(crate) fn key_holders(facts: &Facts, checked: &mut Checked) -> Fact<()> {
         checked.skip_harmless("the node does not know the proofs of custody");
         return Ok(());
     };
-    if recent < wanted {
+    let names = |is_due: fn(&&HolderCustody) -> bool| {
         let name = |holder: &HolderCustody| {
             holder
                 .name
                 .clone()
                 .unwrap_or_else(|| format!("share {}", holder.share))
         };
-        let overdue = roster.holders.iter().filter(|holder| !holder.recent);
-        let overdue = overdue.map(name).collect::<Vec<_>>().join(", ");
+        roster
+            .holders
+            .iter()
+            .filter(is_due)
+            .map(name)
+            .collect::<Vec<_>>()
+            .join(", ")
+    };
+    match &counts.backup {
+        // The check of the backups reports the other obstacles.
+        Some(backup) if backup.recovery_keys < backup.threshold => {
+            let what = format!(
+                "Too few key holders have proved their recovery key to open a backup (due: {})",
+                names(|holder| holder.recovery_recent != Some(true))
+            );
+            let fix = "Each of them proves custody with the recovery key: at /ui/key-holders, or with holdfast ceremony prove --key FILE";
+            checked.add(
+                Weight::Advice,
+                what,
+                "passkeys work neither at another address nor in a restore drill",
+                fix,
+            );
+        }
+        Some(_) => {}
+        None => checked.skip_harmless("this version of the server does not report recovery keys"),
+    }
+    if recent < wanted {
+        let overdue = names(|holder| !holder.recent);
         checked.add(
             Weight::Advice,
             format!("{recent} key holders proved custody in the last {days} days, but {wanted} should (overdue: {overdue})"),
@@ -420,8 +466,15 @@ fn archive(checked: &mut Checked, one: &ScheduleFacts) {
         _ => return,
     };
     let name = &one.name;
-    checked.add(Weight::Serious, format!("The continuous backup of schedule {name} {what}"), "a loss of all nodes would lose the newest changes",
-format!("repair the destination; if files are lost or damaged: holdfast operator snapshot schedule run {name}"));
+    let fix = format!(
+        "repair the destination; if files are lost or damaged: holdfast operator snapshot schedule run {name}"
+    );
+    checked.add(
+        Weight::Serious,
+        format!("The continuous backup of schedule {name} {what}"),
+        "a loss of all nodes would lose the newest changes",
+        fix,
+    );
 }
 
 fn schedules(facts: &Facts, checked: &mut Checked) -> Fact<()> {

@@ -17,6 +17,7 @@ use crate::features::audit_search;
 use crate::features::events::Feed;
 use crate::features::quotas::Limiter;
 use crate::seal::holders::relay::{self, CeremonyHost, PeerProgress};
+use crate::seal::holders::webhook::{self, HolderSettings, HolderWebhook};
 use crate::seal::keyring;
 use crate::sys::cors::Cors;
 use crate::sys::diagnostics::Process;
@@ -46,6 +47,7 @@ pub struct Core {
     pub(crate) devices: Devices,
     pub(crate) faults: Arc<FaultInjector>,
     pub(crate) feed: Arc<Feed>,
+    pub(crate) holder_webhook: HolderWebhook,
     pub(crate) in_flight: InFlight,
     pub(crate) is_drill_copy: bool,
     pub(crate) limiter: Limiter,
@@ -82,6 +84,7 @@ impl Core {
             devices: Devices::new(info.audit_directory.clone()),
             faults: FaultInjector::new(Arc::clone(&barrier)),
             feed: Feed::new(Arc::clone(&barrier), &kinds),
+            holder_webhook: HolderWebhook::default(),
             in_flight: InFlight::default(),
             is_drill_copy: false,
             limiter: Limiter::default(),
@@ -135,6 +138,14 @@ impl Core {
     #[must_use]
     pub fn with_vault_metrics(mut self, is_on: bool) -> Self {
         self.base.metrics.vault = is_on.then(Box::default);
+        self
+    }
+
+    /// Says how key holders are called, and whether peers unseal a node without them.
+    #[must_use]
+    pub fn with_holders(mut self, settings: HolderSettings, unseals_from_peers: bool) -> Self {
+        self.holder_webhook.settings = settings;
+        self.holder_webhook.unseals_from_peers = unseals_from_peers;
         self
     }
 
@@ -340,6 +351,11 @@ impl Core {
         }
     }
 
+    /// Calls the key holders through their webhook.
+    pub async fn run_holder_webhook(&self) {
+        webhook::run(self).await;
+    }
+
     /// Stores when secrets were last read.
     pub async fn run_read_times(&self) {
         let start = || ReadTimes::run_read_times(&self.base);
@@ -394,6 +410,24 @@ impl CeremonyHost for Core {
 
     fn peer_progress(&self) -> &PeerProgress {
         &self.peer_progress
+    }
+
+    fn webhook(&self) -> &HolderWebhook {
+        &self.holder_webhook
+    }
+
+    fn holder_address(&self) -> Option<String> {
+        let stored = self
+            .base
+            .begin_local()
+            .and_then(|mut txn| settings::current(&mut txn));
+        let address = stored.map_or_else(
+            |_| self.own_state.report.lock().holder_address.clone(),
+            |stored| stored.holder_address,
+        );
+        address.or_else(|| {
+            settings::holder_address(self.holder_webhook.settings.address.as_ref()?).ok()
+        })
     }
 
     fn process(&self, incoming: Incoming) -> BoxFuture<'_, Result<Reply, Refusal>> {

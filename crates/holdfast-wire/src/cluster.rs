@@ -150,6 +150,17 @@ pub struct CustodyCounts {
     pub recent: Option<u64>,
     pub wanted: u64,
     pub days: u64,
+    pub backup: Option<BackupAccess>,
+}
+
+/// Whether today's holders can open the newest scheduled snapshot without their passkeys.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct BackupAccess {
+    pub opens: bool,
+    /// Holders with a recent proof that was not made with a passkey.
+    pub recovery_keys: u64,
+    pub threshold: u64,
+    pub obstacles: Vec<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -157,6 +168,7 @@ pub struct HolderCustody {
     pub share: u8,
     pub name: Option<String>,
     pub recent: bool,
+    pub recovery_recent: Option<bool>,
 }
 
 /// `sys/gameday/results`.

@@ -22,6 +22,9 @@ pub(crate) struct SettingsArgs {
     /// Name by which key holders and operators recognize the cluster.
     #[arg(long, value_name = "NAME")]
     display_name: Option<String>,
+    /// Address in links for key holders, such as the load balancer's. An empty one removes it.
+    #[arg(long, value_name = "URL")]
+    holder_address: Option<String>,
     /// Further DNS names and IP addresses in every node's certificate.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     tls_names: Option<Vec<String>>,

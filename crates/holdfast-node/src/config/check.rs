@@ -1,6 +1,7 @@
 //! Validates the values of a configuration.
 
 use super::{Config, ConfigError, Member, TlsChoice};
+use holdfast_request::holder_address;
 use holdfast_types::limits::NODES_MAX;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -17,6 +18,9 @@ impl Config {
                 message: message.to_owned(),
             })
         };
+        if let Some(Err(why)) = self.holders.address.as_deref().map(holder_address) {
+            return refuse("holders.address", why);
+        }
         let name = &self.cluster.name;
         if name.is_empty()
             || name.len() > 63

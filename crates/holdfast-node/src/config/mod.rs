@@ -20,7 +20,7 @@ use crate::join::JOINING_FILE;
 use environment::Environment;
 use holdfast_connectors::outbound::{ProxyError, Rules};
 use holdfast_connectors::seal::Seal;
-use holdfast_request::{Compatibility, NamespaceLimits};
+use holdfast_request::{Compatibility, HolderSettings, NamespaceLimits};
 use holdfast_types::{NodeId, parse_duration};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -67,6 +67,9 @@ pub struct Config {
     /// The addresses that mounts may connect to, and the proxy. Use the same settings on all nodes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub outbound: Rules,
+    /// How key holders are called. Use the same settings on all nodes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub holders: HolderSettings,
     /// External database plugins.
     #[serde(default, skip_serializing_if = "is_default")]
     pub plugins: PluginSection,
@@ -481,6 +484,8 @@ impl Config {
         paths.extend(&mut self.peer.ca_key_file);
         paths.extend(&mut self.outbound.proxy_credentials_file);
         paths.extend(&mut self.plugins.directory);
+        paths.extend(&mut self.holders.webhook_url_file);
+        paths.extend(&mut self.holders.webhook_ca_file);
         paths.extend(&mut self.snapshots.directory);
         paths.extend(self.seals.iter_mut().flat_map(Seal::paths));
         for path in paths {

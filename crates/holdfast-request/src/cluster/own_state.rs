@@ -51,6 +51,8 @@ pub struct SettingsReport {
     pub pending_restart: Vec<String>,
     /// Whether the file has changes that wait for SIGHUP.
     pub pending_reload: bool,
+    /// The key holders' address in the node's copy of the cluster settings.
+    pub holder_address: Option<String>,
 }
 
 /// Facts that only this node has.
@@ -103,6 +105,7 @@ impl OwnState {
         base: &Base,
         id: NodeId,
         devices: &Devices,
+        holder_webhook_error: Option<String>,
     ) -> Result<Json, Refusal> {
         let time = |seconds: Option<i64>| {
             Some(rfc3339(Date::from_unix_ms(
@@ -142,6 +145,7 @@ impl OwnState {
             configuration_error: report.configuration_error,
             pending_restart: Some(report.pending_restart),
             pending_reload: Some(report.pending_reload),
+            holder_webhook_error,
             failing_audit_devices: Some(failing.map(|device| device.accessor).collect()),
         };
         Ok(response(&facts, displayed))

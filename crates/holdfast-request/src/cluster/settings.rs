@@ -7,7 +7,7 @@
 
 use super::members::check_tls_names;
 use crate::base::{Base, create_update, mount_retention};
-use holdfast_barrier::{FormatGate, HmacPurpose, Name, Stored, Txn, TxnError};
+use holdfast_barrier::{Appended, FormatGate, HmacPurpose, Name, Stored, Txn, TxnError};
 use holdfast_connectors::outbound::Network;
 use holdfast_contract::fields::public;
 use holdfast_contract::{
@@ -35,6 +35,7 @@ pub(crate) static ROUTES: &[Route] = &[Route::new(
     "Reads and changes the settings that all nodes apply without a restart. Omitted fields keep their values.",
     &[
         DISPLAY_NAME,
+        public("holder_address", FieldKind::Text, "Address in links for key holders, such as `https://holdfast.example.com:8200`; empty to remove it. Anyone can read it."),
         public("tls_names", FieldKind::TextList, "Further DNS names and IP addresses in every node's certificate."),
         public("x_forwarded_for_authorized_addrs", FieldKind::TextList, "Addresses or CIDR blocks of the proxies whose `X-Forwarded-For` names the client."),
         public("x_forwarded_for_hop_skips", FieldKind::Integer, "Number of entries at the end of `X-Forwarded-For` that are further proxies."),
@@ -142,7 +143,7 @@ impl ClusterSettings {
         let mut changes: Vec<(&str, _)> =
             given.map(|(name, value)| (name, value.to_json())).collect();
         for name in fields.texts("unset").unwrap_or_default() {
-            let text = "must name settings such as tls_names or read_leases, other than display_name, deleted_mount_retention and vault_create_update, that this request does not set";
+            let text = "must name settings such as tls_names or read_leases, other than display_name, holder_address, deleted_mount_retention and vault_create_update, that this request does not set";
             let default = defaults.get(name).filter(|_| !fields.has(name));
             changes.push((
                 name,
@@ -220,6 +221,9 @@ pub struct SettingsRevision {
     pub number: u64,
     /// The settings.
     pub settings: ClusterSettings,
+    /// Where links for key holders lead. It is stored beside this type.
+    #[serde(skip)]
+    pub holder_address: Option<String>,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -229,10 +233,15 @@ struct SettingsRecord {
     /// It is a node's copy, which a node with a later one replaces.
     is_put_back: bool,
     revision: SettingsRevision,
+    holder_address: Option<String>,
 }
 
 impl Stored for SettingsRecord {
-    const VERSION: u8 = 1;
+    const VERSION: u8 = 2;
+    const APPENDED: &'static [Appended] = &[Appended {
+        format: FormatGate::HOLDER_PROPOSALS,
+        members: &["holder_address"],
+    }];
 }
 
 fn name() -> Name {
@@ -261,6 +270,7 @@ fn store(txn: &mut Txn, revision: SettingsRevision, is_put_back: bool) -> Result
         &SettingsRecord {
             era,
             is_put_back,
+            holder_address: revision.holder_address.clone(),
             revision,
         },
     )
@@ -270,7 +280,10 @@ pub(crate) fn current(txn: &mut Txn) -> Result<SettingsRevision, Refusal> {
     let text =
         "a snapshot was just restored, and the cluster settings are not known yet; try again";
     let record = load(txn)?.ok_or_else(|| Refusal::Unavailable(text.to_owned()))?;
-    Ok(record.revision)
+    Ok(SettingsRevision {
+        holder_address: record.holder_address,
+        ..record.revision
+    })
 }
 
 /// The settings in the local state. After a restore, it first puts back this node's copy.
@@ -316,8 +329,29 @@ pub(crate) fn display_name(fields: &Fields) -> Result<Option<&str>, Refusal> {
     Err(Refusal::field("display_name", &text))
 }
 
-fn shown(txn: &mut Txn, settings: &ClusterSettings, display_name: &str) -> Result<Reply, Refusal> {
-    let mut shown = json!(settings);
+/// The key holders' address without a final slash.
+///
+/// # Errors
+/// When it is not a protected origin.
+pub fn holder_address(text: &str) -> Result<String, &'static str> {
+    let text = text.trim_end_matches('/');
+    let is_host = |host: &str| {
+        host.len() < 260
+            && host
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || "-._:[]".contains(c))
+    };
+    (text
+        .split_once("://")
+        .is_some_and(|(_, host)| is_host(host))
+        && holdfast_connectors::http::is_protected(text))
+    .then(|| text.trim().to_owned())
+    .ok_or("must be https://HOST[:PORT], without a path")
+}
+
+fn shown(txn: &mut Txn, revision: &SettingsRevision, display_name: &str) -> Result<Reply, Refusal> {
+    let mut shown = json!(revision.settings);
+    shown["holder_address"] = json!(revision.holder_address);
     shown[mount_retention::SETTING] = mount_retention::seconds(txn)?.into();
     // Clients write back what they have read, and a list that is null would then be set to an empty one.
     if let Some(all) = shown.as_object_mut() {
@@ -331,7 +365,7 @@ fn shown(txn: &mut Txn, settings: &ClusterSettings, display_name: &str) -> Resul
 fn read(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let (revision, name) = (current(ctx.txn)?, ctx.txn.display_name()?);
-    shown(ctx.txn, &revision.settings, &name)
+    shown(ctx.txn, &revision, &name)
 }
 
 fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -345,6 +379,12 @@ fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     if let Some(names @ [_, ..]) = call.fields.texts("tls_names") {
         let cluster = super::members::authority::cluster_name(ctx.txn)?;
         check_tls_names(names, &cluster).map_err(|why| Refusal::field("tls_names", &why))?;
+    }
+    if let Some(text) = call.fields.text("holder_address") {
+        revision.holder_address = (!text.is_empty())
+            .then(|| holder_address(text))
+            .transpose()
+            .map_err(|why| Refusal::field("holder_address", why))?;
     }
     if let Some(as_vault) = call.fields.boolean(create_update::SETTING) {
         create_update::set(ctx.txn, as_vault)?;
@@ -365,7 +405,7 @@ fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         }
         None => ctx.txn.display_name()?,
     };
-    let reply = shown(ctx.txn, &revision.settings, &name)?;
+    let reply = shown(ctx.txn, &revision, &name)?;
     store(ctx.txn, revision, false)?;
     Ok(reply)
 }

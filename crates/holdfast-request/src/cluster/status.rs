@@ -157,6 +157,7 @@ pub(crate) fn ha_status(
     base: &Base,
     own_state: &OwnState,
     devices: &Devices,
+    holder_webhook_error: Option<String>,
 ) -> Result<Json, Refusal> {
     let replica = base.barrier.replica();
     let (status, disks) = (replica.status(), replica.disks());
@@ -174,7 +175,7 @@ pub(crate) fn ha_status(
     });
     Ok(json!({
         "nodes": nodes.collect::<Json>(),
-        "answered_by": own_state.shown_own_state(base, status.node, devices)?,
+        "answered_by": own_state.shown_own_state(base, status.node, devices, holder_webhook_error)?,
         "regions": health.regions(),
         "failure_tolerance": health.failure_tolerance(),
     }))

@@ -87,6 +87,12 @@ impl Core {
         done.map(Some)
     }
 
+    fn ha_status(&self) -> Result<Reply, Refusal> {
+        let webhook_error = self.holder_webhook.error.lock().clone();
+        status::ha_status(&self.base, &self.own_state, &self.devices, webhook_error)
+            .map(Reply::doubled)
+    }
+
     /// Runs an action. The caller has checked the route's guard.
     pub(super) async fn act(
         &self,
@@ -119,9 +125,7 @@ impl Core {
             NodeAction::Recover => recovery::recover(base, fields, request).await,
             NodeAction::Health => status::health(base, fields, self.is_audit_failing()),
             NodeAction::Leader => Ok(Reply::bare(status::leader(barrier))),
-            NodeAction::HaStatus => {
-                status::ha_status(base, &self.own_state, &self.devices).map(Reply::doubled)
-            }
+            NodeAction::HaStatus => self.ha_status(),
             NodeAction::Nodes => Ok(status::node_addresses(barrier)),
             NodeAction::StepDown => status::step_down(barrier, fields).await,
             NodeAction::Members(action) => {

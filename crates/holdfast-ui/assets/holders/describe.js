@@ -159,10 +159,13 @@ export const outcomeRow = (ended) => element("li", {},
   element("span", { className: `tag ${hasSucceeded(ended) ? "good" : "warn"}` }, ended.outcome));
 
 /** @param {Custody} custody */
-export function custodyList({ holders, recent, wanted, days, threshold, share_set }) {
+export function custodyList({ holders, recent, wanted, days, threshold, share_set, backup }) {
   const rows = holders.map((holder) => {
     if (recent === null) return holderRow(holder, "", "", "unknown");
-    const note = holder.last_proof ? `${localTime(holder.last_proof)}, ${KEY_NAMES[holder.proved_with ?? ""] ?? holder.proved_with}` : "No proof yet";
+    const last = holder.last_proof ? `${localTime(holder.last_proof)}, ${KEY_NAMES[holder.proved_with ?? ""] ?? holder.proved_with}` : "No proof yet";
+    const keys = holder.keys.length > 1 ? holder.keys : [];
+    const note = [last, ...keys.map((key) => `${KEY_NAMES[key.kind] ?? key.kind}: ${key.last_proof ? localTime(key.last_proof) : "never"}`)].join(" · ");
+    if (holder.recent && holder.recovery_recent === false) return holderRow(holder, note, "warn", "recovery key due");
     return holder.recent ? holderRow(holder, note, "good", "proven") : holderRow(holder, note, "warn", "due");
   });
   const summary = recent === null
@@ -170,6 +173,8 @@ export function custodyList({ holders, recent, wanted, days, threshold, share_se
     : `${recent} of ${holders.length} holders have proved custody in the last ${days} days.${recent < wanted ? ` At least ${wanted} should.` : ""}`;
   return [
     element("p", {}, summary),
+    element("p", { className: `notice ${backup?.opens ? "good" : "warn"}`, hidden: !backup },
+      `Can you open the newest backup without passkeys? ${backup?.opens ? "Yes" : `Not proven: ${backup?.obstacles.join("; ")}`}.`),
     element("ul", { className: "entries" }, ...rows),
     element("p", { className: "hint" }, `Unsealing takes ${threshold}. Share set: `, code(grouped(share_set))),
   ];

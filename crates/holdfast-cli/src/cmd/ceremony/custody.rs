@@ -93,17 +93,25 @@ fn show(session: &Session, list: &Json) -> Result<(), Failure> {
     }
     let row = |one: &Json| {
         let [share, name, key] = ["share", "name", "proved_with"].map(|at| plain_text(&one[at]));
-        let time = match list["recent"] {
-            Json::Null => "unknown".to_owned(),
-            _ => short_time(&one["last_proof"]),
-        };
+        let [time, recovery] =
+            ["last_proof", "last_recovery_proof"].map(|at| match list["recent"] {
+                Json::Null => "unknown".to_owned(),
+                _ => short_time(&one[at]),
+            });
         let fingerprint = grouped(one["fingerprint"].as_str().unwrap_or_default());
-        vec![share, name, time, key, fingerprint]
+        vec![share, name, time, key, fingerprint, recovery]
     };
     for (set, title) in [("holders", "Holder"), ("next", "New holder")] {
         let rows: Vec<_> = elements(&list[set]).iter().map(row).collect();
         if !rows.is_empty() {
-            let headings = ["Share", title, "Last proof", "With", "Fingerprint"];
+            let headings = [
+                "Share",
+                title,
+                "Last proof",
+                "With",
+                "Fingerprint",
+                "Recovery key proved",
+            ];
             session.out.records(&headings, &rows)?;
         }
     }
@@ -113,5 +121,20 @@ fn show(session: &Session, list: &Json) -> Result<(), Failure> {
         recent => {
             format!("\nProven in {days} days: {recent}. Wanted: {wanted}. Threshold: {threshold}.")
         }
-    })
+    })?;
+    let Some(opens) = list["backup"]["opens"].as_bool() else {
+        return Ok(());
+    };
+    let obstacles: Vec<String> = elements(&list["backup"]["obstacles"])
+        .iter()
+        .map(plain_text)
+        .collect();
+    let answer = if opens {
+        "Yes".to_owned()
+    } else {
+        format!("NOT PROVEN: {}", obstacles.join("; "))
+    };
+    session.out.line(&format!(
+        "Can these holders open the newest backup without passkeys? {answer}."
+    ))
 }

@@ -1,12 +1,14 @@
-//! `holdfast ceremony link`, and the link that other commands print.
+//! `holdfast ceremony link`, `test-webhook`, and the link that other commands print.
 
 use super::describe::fingerprint;
 use super::join::{KINDS, STATE};
+use crate::cli::EXIT_REFUSED;
 use crate::failure::Failure;
-use crate::output::{print_stderr, qr_code};
-use crate::response::elements;
+use crate::output::{one_line, print_stderr, qr_code};
+use crate::response::{data_of, elements};
 use crate::session::Session;
 use clap::Args;
+use holdfast_client::Request;
 use serde_json::{Value as Json, json};
 use std::io::IsTerminal as _;
 use url::Url;
@@ -27,6 +29,39 @@ impl Link {
         }
         session.out.line(&url).map(|()| illustrate(&url))
     }
+}
+
+/// Asks each node, because each has its own configuration.
+pub(super) async fn test_webhook(session: &Session) -> Result<(), Failure> {
+    let (mut rows, mut has_failed) = (Vec::new(), false);
+    for (address, client) in session.node_clients()? {
+        let answer = client
+            .call(Request::post("sys/ceremonies/test-webhook", json!({})))
+            .await;
+        has_failed |= answer.is_err();
+        let node = answer.map(|answer| data_of(&answer)["node_id"].take());
+        rows.push(vec![
+            address,
+            node.map_or_else(|why| why.to_string(), |id| format!("sent by node {id}")),
+        ]);
+    }
+    if session.out.is_json() {
+        session.out.json(
+            &rows
+                .iter()
+                .map(|row| json!({ "address": row[0], "result": row[1] }))
+                .collect(),
+        )?;
+    } else {
+        session.out.records(&["Address", "Result"], &rows)?;
+    }
+    if has_failed {
+        return Err(Failure::new(
+            EXIT_REFUSED,
+            "not every node has sent its message",
+        ));
+    }
+    Ok(())
 }
 
 /// Prints the link to standard error if the cluster has named holders. The command reports its own errors.
@@ -64,7 +99,7 @@ fn is_for_people(session: &Session) -> bool {
     !(session.out.is_json() || session.is_vault() || session.prints_curl())
 }
 
-/// The link at the first address that answers, and whether the cluster has named holders.
+/// The link at the holders' address, or else at the first one that answers, and whether the cluster has named holders.
 async fn find(session: &Session, kind: &str) -> Result<(String, bool), Failure> {
     let query = if kind == "recover" {
         "?ceremony=recover"
@@ -74,9 +109,18 @@ async fn find(session: &Session, kind: &str) -> Result<(String, bool), Failure> 
     let mut failure = Failure::local("no address was given");
     for node in session.at_each_address()? {
         let address = node.connection().addresses.concat();
-        let url = format!("{}/ui/key-holders{query}", address.trim_end_matches('/'));
         match node.get(STATE).await {
-            Ok(state) => return Ok((url, state["named"] == true)),
+            Ok(state) => {
+                let address = one_line(
+                    state["holder_address"]
+                        .as_str()
+                        .unwrap_or(address.trim_end_matches('/')),
+                );
+                return Ok((
+                    format!("{address}/ui/key-holders{query}"),
+                    state["named"] == true,
+                ));
+            }
             Err(other) => failure = other,
         }
     }
@@ -88,6 +132,8 @@ fn illustrate(url: &str) {
         print_stderr(&qr_code(url));
     }
     if Url::parse(url).is_ok_and(|url| url.domain().is_none()) {
-        print_stderr("Passkeys do not work at an IP address: pass the DNS name in --addr.");
+        print_stderr(
+            "Passkeys do not work at an IP address: pass the DNS name in --addr, or store it with `holdfast cluster settings --holder-address URL`.",
+        );
     }
 }

@@ -51,6 +51,10 @@ enum Command {
     ///
     /// Requires a token with `sudo`, --key, or a key share.
     Holders(custody::ShareOrKey),
+    /// Send a test message to the key holders' webhook from each node in --addr.
+    ///
+    /// Requires a token with `sudo`.
+    TestWebhook,
     Transcript(transcript::Transcript),
     Verify(verify::Verify),
 }
@@ -74,6 +78,7 @@ impl Ceremony {
         match self.command {
             None => self.flags.run(session, None).await,
             Some(Command::Join(join)) => join.flags.run(session, join.share.as_deref()).await,
+            Some(Command::TestWebhook) => link::test_webhook(session).await,
             Some(Command::Link(link)) => link.run(session).await,
             Some(Command::Prove { holder, send_share }) => holder.prove(session, send_share).await,
             Some(Command::Holders(holder)) => holder.list(session).await,

@@ -58,7 +58,12 @@ impl Schema {
             enums: Vec::new(),
             example: toml::from_str(&example.replace("\n#", "\n")).unwrap(),
         };
-        let crates = ["holdfast-node", "holdfast-connectors", "holdfast-contract"];
+        let crates = [
+            "holdfast-node",
+            "holdfast-connectors",
+            "holdfast-contract",
+            "holdfast-request",
+        ];
         let modules = crates.into_iter().flat_map(source::modules);
         let is_read =
             |attrs: &[Attribute]| attrs.iter().any(|one| text(one).contains("Deserialize"));
@@ -123,6 +128,7 @@ impl Schema {
         // These sections are not serialized while they have their defaults.
         parsed["outbound"] = json!(config.outbound);
         parsed["plugins"] = json!(config.plugins);
+        parsed["holders"] = json!(config.holders);
         parsed["gameday"] = json!(config.gameday);
         parsed["limits"] = json!(config.limits);
         parsed["namespaces"] = json!(config.namespaces);

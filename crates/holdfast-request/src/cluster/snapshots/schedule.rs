@@ -448,6 +448,25 @@ pub(crate) fn health(txn: &mut Txn) -> Result<Option<(u64, u64)>, TxnError> {
     Ok(oldest_ms.map(|oldest_ms| (now_ms.saturating_sub(oldest_ms), failing)))
 }
 
+/// Why the newest scheduled snapshot may not open with the active shares.
+pub(crate) fn obstacle_for_holders(txn: &mut Txn) -> Result<Option<&'static str>, TxnError> {
+    let mut all = Vec::new();
+    for name in names(txn)? {
+        all.push(load_status(txn, &name)?);
+    }
+    let time_ms = |status: &Status| Some(status.saved.as_ref()?.time_ms);
+    let newest = all.into_iter().max_by_key(time_ms).unwrap_or_default();
+    Ok(match time_ms(&newest) {
+        None => Some("no schedule has saved a snapshot"),
+        Some(time_ms) if txn.was_restored_since(time_ms) => {
+            Some("no schedule has saved a snapshot since the restore")
+        }
+        Some(_) => newest
+            .predates_rekey(txn)?
+            .then_some("the newest scheduled snapshot is from before the last rekey"),
+    })
+}
+
 fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     Reply::keys(names(ctx.txn)?)

@@ -9,7 +9,7 @@ pub(crate) mod routes;
 mod transcripts;
 mod unseal;
 
-use super::holders::{custody, requests};
+use super::holders::{custody, requests, webhook};
 use crate::base::Base;
 use crate::base::request::Request;
 use crate::base::transactions::DEADLINE;
@@ -41,6 +41,7 @@ pub(crate) async fn act_in_ceremony(
         CeremonyAction::Challenge => requests::challenge(base),
         CeremonyAction::HolderRequest => Box::pin(requests::answer(host, fields, request)).await,
         CeremonyAction::Prove => Box::pin(custody::prove(base, fields, request)).await,
+        CeremonyAction::TestWebhook => Box::pin(webhook::test(host)).await,
         CeremonyAction::Unseal => unseal::unseal(base, fields, from).await,
         CeremonyAction::RootStatus => generate_root::root_status(base),
         CeremonyAction::RootStart => generate_root::start_root(base, fields, request).await,

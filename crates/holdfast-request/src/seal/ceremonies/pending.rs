@@ -124,6 +124,7 @@ pub(crate) async fn pending(host: &dyn CeremonyHost) -> Result<Json, Refusal> {
         "cluster_name": name,
         "named": config.is_some_and(|config| config.is_named()),
         "proposals": proposals,
+        "holder_address": host.holder_address(),
         "outcomes": outcomes.iter().map(|one| one.shown(false)).collect::<Json>(),
         "recovery": plans.max_by_key(|plan| (plan["approvals"].as_u64(), plan["node_id"].as_u64())),
     });

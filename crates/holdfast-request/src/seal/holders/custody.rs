@@ -5,6 +5,7 @@ use super::relay;
 use super::requests::{check_challenge, decoded};
 use crate::base::Base;
 use crate::base::request::Request;
+use crate::cluster::snapshots::schedule;
 use crate::seal::ceremonies::{commit_ceremony, refused_share};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -14,12 +15,14 @@ use holdfast_barrier::{
 };
 use holdfast_contract::{Call, Fields, Refusal, Reply, SysContext};
 use holdfast_types::{Date, rfc3339};
-use holdfast_wire::{CustodyCounts, HolderCustody, response};
+use holdfast_wire::{BackupAccess, CustodyCounts, HolderCustody, response};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 
 /// Maximum age in days of a proof of custody that counts as recent.
 const PROOF_DAYS_MAX: u64 = 90;
+/// Maximum age in days of a proof with a recovery key that counts as recent.
+const RECOVERY_PROOF_DAYS_MAX: u64 = 365;
 
 /// The holders as a node knows them. A sealed one has no record of custody.
 pub(crate) struct Roster {
@@ -27,6 +30,7 @@ pub(crate) struct Roster {
     pub(super) custody: Option<Custody>,
     /// The pending ceremonies, rekeys first.
     pub(super) open: Vec<Arc<Ceremony>>,
+    backup_obstacle: Option<&'static str>,
     pub(super) now_ms: u64,
     pub(super) calendar: Calendar,
 }
@@ -36,6 +40,9 @@ impl Roster {
         Ok(Self {
             config: txn.trusted_seal_config()?,
             custody: Some(txn.custody()?),
+            // Ceremonies must work with a damaged schedule.
+            backup_obstacle: schedule::obstacle_for_holders(txn)
+                .unwrap_or(Some("the snapshot schedules cannot be read")),
             open: [
                 Ceremony::open(txn, CeremonyKind::Rekey)?,
                 Ceremony::open(txn, CeremonyKind::GenerateRoot)?,
@@ -55,6 +62,7 @@ impl Roster {
                 config: crate::seal::recipients::initialized(base)?,
                 custody: None,
                 open: Vec::new(),
+                backup_obstacle: None,
                 now_ms: 0,
                 calendar: Calendar::default(),
             }),
@@ -67,11 +75,60 @@ impl Roster {
         known.map_or(&[], |known| &known.proofs)
     }
 
-    fn is_recent(&self, seal: &ShareSeal, share: u8) -> bool {
+    fn is_within(&self, days: u64, time_ms: u64) -> bool {
         // A proof that a wrong clock dated years ahead must not count for years.
-        let age_days =
-            |time_ms: u64| time_ms.abs_diff(self.calendar.date(self.now_ms).unix_ms()) / 86_400_000;
-        (self.proofs(seal, share).iter()).any(|(_, time_ms)| age_days(*time_ms) < PROOF_DAYS_MAX)
+        time_ms.abs_diff(self.calendar.date(self.now_ms).unix_ms()) / 86_400_000 < days
+    }
+
+    fn is_recent(&self, seal: &ShareSeal, share: u8) -> bool {
+        (self.proofs(seal, share).iter())
+            .any(|(_, time_ms)| self.is_within(PROOF_DAYS_MAX, *time_ms))
+    }
+
+    /// The last proof that cannot have been made with a passkey, which works only at this cluster's address.
+    fn recovery_proof_ms(&self, seal: &ShareSeal, share: u8) -> Option<u64> {
+        let keys = seal.holder(share).map_or(&[][..], |holder| &holder.keys);
+        let counts = |with: &String| {
+            keys.iter().all(|key| key.kind != "passkey")
+                || keys
+                    .iter()
+                    .any(|key| key.kind != "passkey" && key.recipient == *with)
+        };
+        self.proofs(seal, share)
+            .iter()
+            .rfind(|(with, _)| counts(with))
+            .map(|(_, time_ms)| *time_ms)
+    }
+
+    fn has_recovery_proof(&self, seal: &ShareSeal, share: u8) -> bool {
+        self.recovery_proof_ms(seal, share)
+            .is_some_and(|time_ms| self.is_within(RECOVERY_PROOF_DAYS_MAX, time_ms))
+    }
+
+    pub(super) fn proven_without_passkey(&self) -> u64 {
+        let seal = &self.config.active;
+        seal.shares
+            .indexes()
+            .filter(|share| self.has_recovery_proof(seal, *share))
+            .count() as u64
+    }
+
+    fn backup_access(&self) -> BackupAccess {
+        let (recovery_keys, threshold) = (
+            self.proven_without_passkey(),
+            self.config.active.shares.threshold().into(),
+        );
+        let few = (recovery_keys < threshold).then(|| format!("{recovery_keys} holders have proved their recovery key or key file in the last {RECOVERY_PROOF_DAYS_MAX} days, but a restore at another address takes {threshold}"));
+        let obstacles: Vec<String> = few
+            .into_iter()
+            .chain(self.backup_obstacle.map(str::to_owned))
+            .collect();
+        BackupAccess {
+            opens: obstacles.is_empty(),
+            recovery_keys,
+            threshold,
+            obstacles,
+        }
     }
 
     /// How many holders have a recent proof, and how many should.
@@ -105,12 +162,14 @@ impl Roster {
             share,
             name: holder.map(|holder| holder.name.clone()),
             recent: self.is_recent(seal, share),
+            recovery_recent: Some(self.has_recovery_proof(seal, share)),
         };
         let displayed = json!({
             "fingerprint": holder.map(|holder| &holder.fingerprint),
             "keys": keys.iter().map(shown_key).collect::<Json>(),
             "last_proof": time(proofs.last()),
             "proved_with": proved_with,
+            "last_recovery_proof": self.recovery_proof_ms(seal, share).map(Date::from_unix_ms).map(rfc3339),
         });
         response(&facts, displayed)
     }
@@ -145,6 +204,7 @@ impl Roster {
             recent: self.custody.as_ref().map(|_| recent),
             wanted,
             days: PROOF_DAYS_MAX,
+            backup: self.custody.as_ref().map(|_| self.backup_access()),
         };
         response(&counts, shown)
     }

@@ -1,10 +1,12 @@
 //! Named key holders, and proofs of custody.
 
+mod calls;
 pub(crate) mod custody;
 pub(crate) mod naming;
 pub(crate) mod relay;
 pub(crate) mod requests;
 mod status;
+pub(crate) mod webhook;
 
 use holdfast_contract::fields::secret;
 use holdfast_contract::{
@@ -57,6 +59,13 @@ pub(crate) static ROUTES: &[Route] = &[
         &[Method::node(Operation::Write, NodeAction::Ceremony(CeremonyAction::Prove))],
     )
     .guard(Guard::Open),
+    Route::new(
+        "ceremonies/test-webhook",
+        "Sends a test message to the key holders' webhook of the node that answers.",
+        &[],
+        &[Method::node(Operation::Write, NodeAction::Ceremony(CeremonyAction::TestWebhook))],
+    )
+    .guard(Guard::Sudo),
     Route::new(
         "ceremonies/holders",
         "Lists the key holders, and when each last proved custody of their share.",

@@ -3,6 +3,7 @@
 //! A member without keys can send these too. So they carry no token, and reach only routes that anyone may call.
 
 use super::OPEN_PATHS;
+use super::webhook::HolderWebhook;
 use crate::base::Base;
 use crate::base::request::Request;
 use crate::seal::ceremonies::own_progress;
@@ -25,6 +26,9 @@ const PROGRESS_WAIT: Duration = Duration::from_secs(1);
 pub(crate) trait CeremonyHost: Sync {
     fn base(&self) -> &Base;
     fn peer_progress(&self) -> &PeerProgress;
+    fn webhook(&self) -> &HolderWebhook;
+    /// Where links for key holders lead. No host without keys can choose it.
+    fn holder_address(&self) -> Option<String>;
     /// Runs a request through the whole pipeline.
     fn process(&self, incoming: Incoming) -> BoxFuture<'_, Result<Reply, Refusal>>;
 }
@@ -130,7 +134,10 @@ impl PeerProgress {
 /// Answers what another node has relayed.
 pub(crate) async fn answer(host: &dyn CeremonyHost, question: &[u8]) -> Vec<u8> {
     let result = match serde_json::from_slice(question) {
-        Ok(RelayedQuestion::Progress) => own_progress(host.base()),
+        Ok(RelayedQuestion::Progress) => own_progress(host.base()).map(|mut progress| {
+            progress["called"] = host.webhook().ages();
+            progress
+        }),
         Ok(RelayedQuestion::Post(path, body, from))
             if path == "sys/recover" || OPEN_PATHS.contains(&path.as_str()) =>
         {

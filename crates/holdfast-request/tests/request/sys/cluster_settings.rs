@@ -64,6 +64,7 @@ async fn restore_ignores_the_snapshots_settings_and_keeps_the_latest_copy() {
 
     saved.node.post(&token, PATH, trust("10.0.0.3")).await;
     let later = SettingsRevision {
+        holder_address: Some("https://holders.example".to_owned()),
         number: 9,
         ..latest.clone()
     };

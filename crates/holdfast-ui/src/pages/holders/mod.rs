@@ -170,6 +170,7 @@ async fn custody(browser: &Browser<'_>, is_available: bool) -> Option<List> {
             .when("proved", When::parse(&plain(&holder["last_proof"])));
         let proof = holder["proved_with"].as_str().unwrap_or("no proof");
         match holder["recent"].as_bool() {
+            Some(true) if holder["recovery_recent"] == false => row.tag("warn", "recovery key due"),
             Some(true) => row.tag("good", proof),
             _ => row.tag("warn", "due").tag("", proof),
         }
