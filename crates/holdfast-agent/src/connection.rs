@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 /// Address that is used if there is no other.
 const DEFAULT_ADDRESS: &str = "https://127.0.0.1:8200";
 
-/// Where the cluster is and how to recognise it. Files are read again for each client, because certificates are renewed.
+/// Where the cluster is and how to recognise it. Its clients follow changes of the files.
 #[derive(Clone, Default)]
 pub struct Connection {
     /// Addresses of nodes.
@@ -88,13 +88,15 @@ impl Connection {
         if let Some(ttl) = wrap_ttl {
             builder = builder.wrap_ttl(format!("{}s", ttl.as_secs().max(1)));
         }
-        if let Some(pem) = self.authority_pem()? {
-            builder = builder.ca_cert(pem);
+        if let Some((pem, path)) = self.authority_pem()?.zip(self.authority.as_ref()) {
+            builder = builder.ca_cert(pem).reload_ca_from(path);
         }
         if let Some(pem) = self.certificate_pem()? {
-            builder = builder.client_cert(pem.to_vec());
+            builder = builder
+                .client_cert(pem.to_vec())
+                .reload_client_cert_from(self.certificate.iter().chain(&self.key));
         }
-        Ok(builder.build()?)
+        Ok(builder.reload_with(holdfast_text::read_pem).build()?)
     }
 
     pub(crate) fn authority_pem(&self) -> Result<Option<Vec<u8>>, Error> {

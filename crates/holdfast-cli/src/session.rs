@@ -53,6 +53,9 @@ struct Settings {
     ca_pem: Option<Vec<u8>>,
     /// Client certificate with its key.
     client_pem: Option<Zeroizing<Vec<u8>>>,
+    /// Where those two came from. Commands that keep running follow their changes.
+    ca_file: Option<PathBuf>,
+    client_files: Vec<PathBuf>,
     skip_verify: bool,
     server_name: Option<String>,
     headers: Map<String, Json>,
@@ -191,6 +194,7 @@ impl Session {
             addresses: self.settings.addresses.clone(),
             namespace: self.settings.namespace.clone(),
             ca_pem: self.settings.ca_pem.clone(),
+            ca_file: self.settings.ca_file.clone(),
             skip_verify: self.settings.skip_verify,
         }
     }
@@ -496,10 +500,9 @@ impl Settings {
         if uses_device {
             (certificate, key) = (own.certificate, own.key);
         }
-        let ca_pem = ca_file
-            .or(own.authority)
-            .map(|path| input::authorities(&path));
-        let ca_pem = ca_pem.transpose()?;
+        let ca_file = ca_file.or(own.authority);
+        let ca_pem = ca_file.as_deref().map(input::authorities).transpose()?;
+        let client_files = certificate.iter().chain(&key).cloned().collect();
         let client_pem = certificate.map(|path| client_pem(path, key)).transpose()?;
         Ok(Self {
             addresses,
@@ -509,6 +512,8 @@ impl Settings {
             mfa: global.mfa,
             ca_pem,
             client_pem,
+            ca_file,
+            client_files,
             skip_verify,
             server_name: global.tls_server_name,
             headers: input::text_pairs(&global.request_header, "--request-header")?,
@@ -528,6 +533,7 @@ impl Settings {
     fn builder(&self) -> ClientBuilder {
         let mut builder = Client::builder()
             .proxy(self.proxy.clone())
+            .reload_with(holdfast_text::read_pem)
             .namespace(self.namespace.as_str())
             .wrap_ttl(self.wrap_ttl.as_str())
             .mfa(self.mfa.clone())
@@ -535,11 +541,13 @@ impl Settings {
         if let Some(token) = &self.token {
             builder = builder.token(token.clone());
         }
-        if let Some(pem) = &self.ca_pem {
-            builder = builder.ca_cert(pem.clone());
+        if let (Some(pem), Some(file)) = (&self.ca_pem, &self.ca_file) {
+            builder = builder.ca_cert(pem.clone()).reload_ca_from(file);
         }
         if let Some(pem) = &self.client_pem {
-            builder = builder.client_cert(pem.to_vec());
+            builder = builder
+                .client_cert(pem.to_vec())
+                .reload_client_cert_from(&self.client_files);
         }
         if let Some(name) = &self.server_name {
             builder = builder.tls_server_name(name);

@@ -11,12 +11,13 @@ use crate::proxy::HttpProxy;
 use crate::request::Consistency;
 use crate::send::ATTEMPT_TIME_MIN;
 use crate::server_name::ServerName;
+use crate::tls_files::{PemReader, TlsFiles};
 use crate::token::Token;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use serde_json::{Value as Json, json};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use url::Url;
@@ -74,6 +75,7 @@ pub struct ClientBuilder {
     dry_run: Option<Observer>,
     ca_pem: Option<Vec<u8>>,
     client_pem: Option<Vec<u8>>,
+    files: TlsFiles,
     skip_verify: bool,
     server_name: Option<String>,
     timeout: Duration,
@@ -98,6 +100,7 @@ impl Default for ClientBuilder {
             dry_run: None,
             ca_pem: None,
             client_pem: None,
+            files: TlsFiles::default(),
             skip_verify: false,
             server_name: None,
             timeout: Duration::from_secs(60),
@@ -174,6 +177,7 @@ impl ClientBuilder {
     #[must_use]
     pub fn ca_cert(mut self, pem: impl Into<Vec<u8>>) -> Self {
         self.ca_pem = Some(pem.into());
+        self.files.authority = None;
         self
     }
 
@@ -189,7 +193,34 @@ impl ClientBuilder {
             pem.push_str(text.trim_start_matches('\u{feff}'));
             pem.push('\n');
         }
-        Ok(self.ca_cert(pem))
+        Ok(self.ca_cert(pem).reload_ca_from(directory))
+    }
+
+    /// After [`Self::ca_cert`], names the file or directory that it came from. The client then uses a changed one
+    /// within a second, and keeps the previous one while the new one is not valid. [`Self::ca_path`] and the
+    /// variables `CACERT`, `CAPATH` and `CLIENT_CERT` imply this.
+    #[must_use]
+    pub fn reload_ca_from(mut self, path: impl AsRef<Path>) -> Self {
+        self.files.authority = Some(absolute(path));
+        self
+    }
+
+    /// Like [`Self::reload_ca_from`], after [`Self::client_cert`]: the files of the certificate and its key.
+    #[must_use]
+    pub fn reload_client_cert_from(
+        mut self,
+        files: impl IntoIterator<Item = impl AsRef<Path>>,
+    ) -> Self {
+        self.files.identity = files.into_iter().map(absolute).collect();
+        self.files.identity.dedup();
+        self
+    }
+
+    /// Replaces the function that reads those files as PEM.
+    #[must_use]
+    pub fn reload_with(mut self, reader: PemReader) -> Self {
+        self.files.reader = Some(reader);
+        self
     }
 
     /// Adds a header to every request, such as one that a reverse proxy requires.
@@ -212,6 +243,7 @@ impl ClientBuilder {
     #[must_use]
     pub fn client_cert(mut self, pem: impl Into<Vec<u8>>) -> Self {
         self.client_pem = Some(pem.into());
+        self.files.identity.clear();
         self
     }
 
@@ -314,6 +346,7 @@ impl ClientBuilder {
             socket: socket.map(Path::to_owned),
             ca_pem: self.ca_pem,
             client_pem: self.client_pem.map(Zeroizing::new),
+            files: self.files,
             skip_verify: self.skip_verify,
             server_name,
             timeout: self.timeout,
@@ -365,6 +398,11 @@ pub(crate) fn address(text: &str) -> Option<Url> {
         && url.fragment().is_none()
         && url.path() == "/";
     (matches!(url.scheme(), "http" | "https") && url.has_host() && plain).then_some(url)
+}
+
+/// The application may change its working directory later.
+fn absolute(path: impl AsRef<Path>) -> PathBuf {
+    std::path::absolute(&path).unwrap_or_else(|_| path.as_ref().to_owned())
 }
 
 #[cfg(test)]

@@ -99,15 +99,19 @@ fn apply(
     Ok(match setting {
         "TOKEN" => builder.token(Token::new(value)),
         "NAMESPACE" => builder.namespace(value),
-        "CACERT" => builder.ca_cert(read_text(value.as_ref())?.as_str()),
+        "CACERT" => builder
+            .ca_cert(read_text(value.as_ref())?.as_str())
+            .reload_ca_from(value),
         "CACERT_BYTES" => builder.ca_cert(value),
         "CAPATH" => builder
             .ca_path(value)
             .map_err(|error| SdkError::new(ErrorKind::Config, error))?,
-        "CLIENT_CERT" => builder.client_cert(read_identity(
-            value.as_ref(),
-            key.unwrap_or(value).as_ref(),
-        )?),
+        "CLIENT_CERT" => builder
+            .client_cert(read_identity(
+                value.as_ref(),
+                key.unwrap_or(value).as_ref(),
+            )?)
+            .reload_client_cert_from([value, key.unwrap_or(value)]),
         "TLS_SERVER_NAME" => builder.tls_server_name(value),
         "SKIP_VERIFY" => match &*value.to_lowercase() {
             "1" | "t" | "true" => builder.skip_verify(true),

@@ -26,7 +26,7 @@ impl Client {
         let (head, body) = request.into_parts();
         let http = match head.headers.contains_key(UPGRADE) {
             true => self.pools.http1()?,
-            false => &self.pools.http,
+            false => self.pools.http(),
         };
         let path = head.uri.path();
         let build = |address: &Url| {

@@ -34,6 +34,7 @@ mod sys;
 mod sys_types;
 mod task;
 mod text_file;
+mod tls_files;
 mod token;
 mod token_auth;
 mod token_source;

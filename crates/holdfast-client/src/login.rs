@@ -2,7 +2,6 @@
 
 use crate::client::Client;
 use crate::envelope::Auth;
-use crate::pools::{ConnectionPools, HttpSettings};
 use crate::request::Request;
 use crate::sdk_error::{ErrorKind, SdkError};
 use crate::text_file::{read_identity, read_text};
@@ -116,11 +115,10 @@ impl LoginForm {
 
     async fn send(&self, client: &mut Client) -> Result<Auth, SdkError> {
         if let Some((certificate, key)) = &self.identity {
-            let client_pem = Some(read_identity(certificate, key)?.into());
-            client.pools = ConnectionPools::new(HttpSettings {
-                client_pem,
-                ..client.pools.settings.clone()
-            })?;
+            client.pools = client.pools.with_identity(
+                read_identity(certificate, key)?,
+                vec![certificate.clone(), key.clone()],
+            )?;
         }
         let mut body = json!({});
         for (name, value) in &self.fields {

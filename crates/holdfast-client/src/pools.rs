@@ -5,42 +5,104 @@ use crate::error::CallError;
 use crate::nodes::PROBE_TIME;
 use crate::proxy::HttpProxy;
 use crate::server_name::ServerName;
+use crate::tls_files::{TlsFiles, reloaded};
 use crate::tpm::{HandshakeKey, TpmKey};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore};
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 use zeroize::Zeroizing;
 
 /// Silence after which a client pings a connection that it waits for.
 pub(crate) const PING_INTERVAL: Duration = Duration::from_millis(800);
 
+/// How often a client that is in use reads its TLS files.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+
 pub(crate) struct ConnectionPools {
-    pub(crate) http: reqwest::Client,
-    http1: OnceLock<reqwest::Client>,
+    current: Mutex<CurrentPools>,
+    /// As the client was built.
     pub(crate) settings: HttpSettings,
+}
+
+/// They are replaced when a TLS file changes, so that no new request uses a connection of a retired CA.
+struct CurrentPools {
+    settings: HttpSettings,
+    http: reqwest::Client,
+    http1: Option<reqwest::Client>,
+    next_read: Instant,
+    has_warned: bool,
+}
+
+impl CurrentPools {
+    fn new(settings: HttpSettings) -> Result<Self, BuildError> {
+        Ok(Self {
+            http: settings.client(false)?,
+            http1: None,
+            settings,
+            next_read: Instant::now(),
+            has_warned: false,
+        })
+    }
+
+    fn reload(&mut self) -> Result<(), Box<dyn std::error::Error>> {
+        if let Some(settings) = reloaded(&self.settings)? {
+            *self = Self::new(settings)?;
+        }
+        Ok(())
+    }
 }
 
 impl ConnectionPools {
     pub(crate) fn new(settings: HttpSettings) -> Result<Arc<Self>, BuildError> {
         Ok(Arc::new(Self {
-            http: settings.client(false)?,
-            http1: OnceLock::new(),
+            current: Mutex::new(CurrentPools::new(settings.clone())?),
             settings,
         }))
     }
 
-    /// For requests that need a connection to themselves, such as WebSockets.
-    pub(crate) fn http1(&self) -> Result<&reqwest::Client, CallError> {
-        if let Some(http) = self.http1.get() {
-            return Ok(http);
+    /// Other pools, with a client certificate.
+    pub(crate) fn with_identity(
+        &self,
+        pem: Vec<u8>,
+        files: Vec<PathBuf>,
+    ) -> Result<Arc<Self>, BuildError> {
+        let mut settings = self.current().settings.clone();
+        (settings.client_pem, settings.files.identity) = (Some(pem.into()), files);
+        settings.files.identity.dedup();
+        Self::new(settings)
+    }
+
+    fn current(&self) -> MutexGuard<'_, CurrentPools> {
+        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        if current.next_read <= Instant::now() {
+            let failure = current.reload().err();
+            if let Some(error) = failure.as_ref().filter(|_| !current.has_warned) {
+                tracing::warn!(%error, "cannot use the changed TLS files, so the previous ones still apply");
+            }
+            (current.has_warned, current.next_read) =
+                (failure.is_some(), Instant::now() + RELOAD_INTERVAL);
         }
-        let made = self.settings.client(true);
-        let made = made.map_err(|_| CallError::InvalidRequest("cannot set up HTTP and TLS"))?;
-        Ok(self.http1.get_or_init(|| made))
+        current
+    }
+
+    pub(crate) fn http(&self) -> reqwest::Client {
+        self.current().http.clone()
+    }
+
+    /// For requests that need a connection to themselves, such as WebSockets.
+    pub(crate) fn http1(&self) -> Result<reqwest::Client, CallError> {
+        let mut current = self.current();
+        if current.http1.is_none() {
+            current.http1 = current.settings.client(true).ok();
+        }
+        current
+            .http1
+            .clone()
+            .ok_or(CallError::InvalidRequest("cannot set up HTTP and TLS"))
     }
 }
 
@@ -77,6 +139,7 @@ pub(crate) struct HttpSettings {
     pub(crate) socket: Option<PathBuf>,
     pub(crate) ca_pem: Option<Vec<u8>>,
     pub(crate) client_pem: Option<Zeroizing<Vec<u8>>>,
+    pub(crate) files: TlsFiles,
     pub(crate) skip_verify: bool,
     pub(crate) server_name: Option<ServerName>,
     pub(crate) proxy: Option<HttpProxy>,

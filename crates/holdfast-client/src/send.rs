@@ -327,7 +327,7 @@ impl Exchange<'_> {
         // An unanswered ping would close the shared connection.
         let own = (request.replay == Replay::Irreplaceable && pools.settings.pings)
             .then(|| pools.http1());
-        let http = own.and_then(Result::ok).unwrap_or(&pools.http);
+        let http = own.and_then(Result::ok).unwrap_or_else(|| pools.http());
         let mut sent = http
             .request(request.method.clone(), url)
             .headers(self.headers.clone());

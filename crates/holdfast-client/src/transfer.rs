@@ -154,7 +154,7 @@ impl Client {
         // A transfer can fill a slow link, and so delay the pings of a shared connection.
         let http = match self.pools.settings.pings {
             true => self.pools.http1()?,
-            false => &self.pools.http,
+            false => self.pools.http(),
         };
         let build = |address: &url::Url| {
             let mut url = url(address, &path);

@@ -16,11 +16,25 @@ pub struct Connection {
     pub namespace: String,
     /// The trusted certificate authorities (PEM); those of the operating system if there are none.
     pub ca_pem: Option<Vec<u8>>,
+    /// Where they came from. Clients follow its changes.
+    pub ca_file: Option<std::path::PathBuf>,
     /// Do not verify certificates.
     pub skip_verify: bool,
 }
 
 impl Connection {
+    /// What the file has now, or else what it had at the start.
+    pub(crate) fn current_ca_pem(&self) -> Option<Vec<u8>> {
+        let read = self
+            .ca_file
+            .as_deref()
+            .filter(|file| file.is_file())
+            .and_then(|file| holdfast_text::read_pem(file).ok());
+        read.filter(|pem| !pem.is_empty())
+            .map(|pem| pem.to_vec())
+            .or_else(|| self.ca_pem.clone())
+    }
+
     /// A client without a token.
     pub(crate) fn client(&self) -> Result<Client, BuildError> {
         let mut builder = Client::builder()
@@ -30,6 +44,11 @@ impl Connection {
             .timeout(CALL_TIME);
         if let Some(pem) = &self.ca_pem {
             builder = builder.ca_cert(pem.clone());
+        }
+        if let Some(file) = &self.ca_file {
+            builder = builder
+                .reload_ca_from(file)
+                .reload_with(holdfast_text::read_pem);
         }
         builder.build()
     }

@@ -171,7 +171,7 @@ fn connection(text: &dyn Fn(&str) -> String, default: &Connection) -> Result<Con
     if !ca_file.is_empty() {
         let pem = read_ca(Path::new(&ca_file))
             .map_err(|_| invalid("vaultCACertPath", "the provider cannot read it"))?;
-        connection.ca_pem = Some(pem);
+        (connection.ca_pem, connection.ca_file) = (Some(pem), None);
     }
     match &*text("vaultSkipTLSVerify") {
         "" | "false" => {}

@@ -43,7 +43,7 @@ impl Agent {
         let has_ca = variables
             .iter()
             .any(|(name, _)| matches!(*name, "VAULT_CACERT" | "VAULT_CAPATH"));
-        let ca_pem = defaults.connection.ca_pem.as_deref().filter(|_| !has_ca);
+        let ca_pem = defaults.connection.current_ca_pem().filter(|_| !has_ca);
         if ca_pem.is_some() {
             variables.push(("VAULT_CACERT", format!("{CONFIGURATION}/{CA_FILE}")));
         }
@@ -58,7 +58,7 @@ impl Agent {
         Ok(Self {
             configuration,
             variables,
-            ca_pem: ca_pem.map(|pem| String::from_utf8_lossy(pem).into_owned()),
+            ca_pem: ca_pem.map(|pem| String::from_utf8_lossy(&pem).into_owned()),
             directories: files.directories,
         })
     }
