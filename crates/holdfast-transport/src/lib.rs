@@ -23,7 +23,8 @@ mod wire;
 pub use certs::{
     AuthorityError, CertificateRequest, ClusterAuthority, ClusterName, ClusterNameError, Identity,
     IdentityError, Invitation, IssuedCertificate, NodeKey, certificate_expires_at,
-    is_signed_by_authority, normal_name, replace_secret_file, write_secret_file,
+    is_signed_by_authority, normal_name, replace_public_file, replace_secret_file,
+    write_secret_file,
 };
 pub use contract::{CallError, Channel, Handler, Part, PeerState, PeerStatus, Refused, Transport};
 pub use frames::{FrameSink, FrameSource, Frames, OpenError, StreamError};

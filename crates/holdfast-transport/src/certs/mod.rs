@@ -13,7 +13,7 @@ pub use identity::{Identity, IdentityError, certificate_expires_at};
 pub use invitation::Invitation;
 pub use names::{ClusterName, ClusterNameError, normal_name};
 pub use request::{CertificateRequest, NodeKey};
-pub use secret_file::{replace_secret_file, write_secret_file};
+pub use secret_file::{replace_public_file, replace_secret_file, write_secret_file};
 pub use signature::is_signed_by_authority;
 
 pub(crate) use names::node_of_chain;

@@ -1,6 +1,6 @@
 //! Writes a file that contains a key.
 
-use std::fs::OpenOptions;
+use std::fs::{OpenOptions, Permissions};
 use std::io::{self, Write};
 use std::path::Path;
 
@@ -22,12 +22,24 @@ pub fn write_secret_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
 
 /// Replaces `path` by a file with mode 0600. After a crash it has either the old or the new content.
 pub fn replace_secret_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    replace_file(path, bytes, None)
+}
+
+/// Like [`replace_secret_file`], but keeps the permissions of the existing file.
+pub fn replace_public_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    replace_file(path, bytes, Some(path.metadata()?.permissions()))
+}
+
+fn replace_file(path: &Path, bytes: &[u8], permissions: Option<Permissions>) -> io::Result<()> {
     let new = path.with_added_extension("new");
     match std::fs::remove_file(&new) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
     write_secret_file(&new, bytes)?;
+    if let Some(permissions) = permissions {
+        std::fs::set_permissions(&new, permissions)?;
+    }
     std::fs::rename(&new, path)?;
     let folder = path
         .parent()

@@ -1,24 +1,26 @@
 //! Verifies what the cluster's certificate authority signed.
 
 use rustls::crypto::aws_lc_rs::default_provider;
+use x509_parser::certificate::X509Certificate;
 use x509_parser::pem::Pem;
 
 /// Whether one of these authorities (PEM certificates) signed the text.
 #[must_use]
 pub fn is_signed_by_authority(authorities_pem: &[u8], text: &str, signature: &[u8]) -> bool {
-    let algorithms = default_provider().signature_verification_algorithms.all;
     Pem::iter_from_buffer(authorities_pem).flatten().any(|pem| {
-        let Ok(certificate) = pem.parse_x509() else {
-            return false;
-        };
-        let key = &certificate.public_key().subject_public_key.data;
-        // The keys of different algorithms have different lengths or formats, so only the right one can succeed.
-        certificate.is_ca()
-            && algorithms.iter().any(|algorithm| {
-                let verified = algorithm.verify_signature(key, text.as_bytes(), signature);
-                verified.is_ok()
-            })
+        pem.parse_x509()
+            .is_ok_and(|ca| has_signed(&ca, text.as_bytes(), signature))
     })
+}
+
+pub(super) fn has_signed(ca: &X509Certificate<'_>, message: &[u8], signature: &[u8]) -> bool {
+    let algorithms = default_provider().signature_verification_algorithms.all;
+    let key = &ca.public_key().subject_public_key.data;
+    // The keys of different algorithms have different lengths or formats, so only the right one can succeed.
+    ca.is_ca()
+        && algorithms
+            .iter()
+            .any(|algorithm| algorithm.verify_signature(key, message, signature).is_ok())
 }
 
 #[cfg(test)]

@@ -30,12 +30,16 @@ pub(super) async fn run(core: Arc<Core>, endpoint: Endpoint) {
         };
         let core = core.clone();
         core.clone().tasks.spawn(async move {
+            let distrusted = core.distrusted();
             let admitted = admit(&core, incoming);
             let admitted = tokio::time::timeout(core.settings.dial_timeout, admitted);
             let admitted = core.closing.run_until_cancelled(admitted).await;
             drop(slot);
             if let Some(Ok(Some(inbound))) = admitted {
-                inbound.serve(&core).await;
+                tokio::select! {
+                    () = inbound.serve(&core) => {}
+                    () = super::core::close_when_distrusted(&distrusted, &inbound.connection) => {}
+                }
                 inbound.peer.remove_inbound(&inbound.connection);
             }
         });

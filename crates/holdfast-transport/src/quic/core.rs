@@ -9,6 +9,7 @@ use crate::settings::Settings;
 use holdfast_types::NodeId;
 use parking_lot::Mutex;
 use quinn::{Connection, Endpoint};
+use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
 use rustls_pki_types::CertificateDer;
 use std::collections::{BTreeMap, VecDeque};
@@ -34,6 +35,8 @@ pub(super) struct Core {
     pub(super) boot: u64,
     /// For new connections to peers. Replaced when the certificate is renewed.
     pub(super) client: Mutex<quinn::ClientConfig>,
+    /// The trusted CAs, and a token that is cancelled and replaced when one of them is removed.
+    pub(super) trust: Mutex<(Arc<RootCertStore>, CancellationToken)>,
     pub(super) provider: Arc<CryptoProvider>,
     endpoint: Mutex<Option<Endpoint>>,
     pub(super) peers: Mutex<BTreeMap<NodeId, Arc<Peer>>>,
@@ -57,6 +60,7 @@ pub(super) struct Parts {
     pub(super) cluster: ClusterName,
     pub(super) settings: Settings,
     pub(super) client: quinn::ClientConfig,
+    pub(super) roots: Arc<RootCertStore>,
     pub(super) provider: Arc<CryptoProvider>,
     pub(super) endpoint: Endpoint,
 }
@@ -69,6 +73,7 @@ impl Core {
             settings: parts.settings,
             boot: random(&parts.provider),
             client: Mutex::new(parts.client),
+            trust: Mutex::new((parts.roots, CancellationToken::new())),
             provider: parts.provider,
             endpoint: Mutex::new(Some(parts.endpoint)),
             peers: Mutex::default(),
@@ -84,6 +89,11 @@ impl Core {
 
     pub(super) fn endpoint(&self) -> Option<Endpoint> {
         self.endpoint.lock().clone()
+    }
+
+    /// Cancelled when a CA that is trusted now is removed. Take it before the handshake.
+    pub(super) fn distrusted(&self) -> CancellationToken {
+        self.trust.lock().1.clone()
     }
 
     pub(super) fn take_endpoint(&self) -> Option<Endpoint> {
@@ -139,6 +149,13 @@ impl Core {
     pub(super) fn random(&self) -> u64 {
         random(&self.provider)
     }
+}
+
+/// Closes a connection that may rest on a removed CA, after its calls had time to end.
+pub(super) async fn close_when_distrusted(distrusted: &CancellationToken, connection: &Connection) {
+    distrusted.cancelled().await;
+    tokio::time::sleep(super::QuicTransport::DISTRUST_DELAY).await;
+    connection.close(super::codes::REPLACED, b"the trusted CAs have changed");
 }
 
 fn random(provider: &CryptoProvider) -> u64 {

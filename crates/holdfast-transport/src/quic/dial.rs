@@ -19,6 +19,8 @@ pub(super) struct Admitted {
     pub(super) address: SocketAddr,
     /// The boot id of the peer's process.
     pub(super) boot: u64,
+    /// See [`Core::distrusted`].
+    pub(super) distrusted: tokio_util::sync::CancellationToken,
 }
 
 /// Why a dial failed. Operators read the text in the peer's status.
@@ -143,6 +145,7 @@ pub(super) async fn dial_eagerly(
 }
 
 async fn dial_inner(core: &Core, to: NodeId, address: SocketAddr) -> Result<Admitted, DialError> {
+    let distrusted = core.distrusted();
     let connecting = {
         let endpoint = core.endpoint().ok_or(DialError::Closed)?;
         let name = core.cluster.node_name(to);
@@ -165,5 +168,6 @@ async fn dial_inner(core: &Core, to: NodeId, address: SocketAddr) -> Result<Admi
         connection,
         address,
         boot: u64::from_be_bytes(boot),
+        distrusted,
     })
 }

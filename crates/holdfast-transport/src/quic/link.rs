@@ -5,7 +5,7 @@
 //! up, and the link dials at once.
 
 use super::codes;
-use super::core::{Core, JOIN_TIME, Peer};
+use super::core::{Core, JOIN_TIME, Peer, close_when_distrusted};
 use super::dial::{self, Admitted};
 use crate::contract::PeerState;
 use parking_lot::Mutex;
@@ -167,6 +167,13 @@ async fn dial_when_silent(core: &Core, peer: &Peer, link: &Link, current: &Admit
     }
 }
 
+/// Calls use a distrusted connection until its replacement is ready, and end on it.
+fn drain(core: &Core, old: Admitted) {
+    let closing = async move { close_when_distrusted(&old.distrusted, &old.connection).await };
+    core.tasks
+        .spawn(core.stopped.clone().run_until_cancelled_owned(closing));
+}
+
 async fn dial_repeatedly(core: &Core, peer: &Peer, link: &Link) {
     let mut pause = core.settings.backoff_min;
     let mut warned = false;
@@ -190,6 +197,11 @@ async fn dial_repeatedly(core: &Core, peer: &Peer, link: &Link) {
                 peer.close_other_inbound(admitted.boot);
                 let error = tokio::select! {
                     error = admitted.connection.closed() => error,
+                    () = admitted.distrusted.cancelled() => {
+                        drain(core, admitted.clone());
+                        replacement = dial::dial_eagerly(core, peer.id, &link.addresses()).await.ok();
+                        continue;
+                    }
                     next = dial_when_silent(core, peer, link, &admitted) => {
                         admitted.connection.close(codes::REPLACED, b"no packets received");
                         replacement = Some(next);

@@ -14,7 +14,7 @@ mod serve;
 mod socket;
 mod tls;
 
-use self::core::{Core, Parts, Peer};
+use self::core::{Core, Parts, Peer, close_when_distrusted};
 use crate::certs::Identity;
 use crate::contract::{CallError, Channel, Handler, Part, PeerState, PeerStatus, Transport};
 use crate::frames::{Frames, OpenError};
@@ -65,6 +65,9 @@ pub struct QuicTransport {
 }
 
 impl QuicTransport {
+    /// How long connections stay open after a CA was removed.
+    pub const DISTRUST_DELAY: Duration = Duration::from_secs(2);
+
     /// Opens the peer port and accepts connections. Must be called within a tokio runtime. Connections are refused
     /// until [`Transport::set_peers`] is called, and messages until [`Transport::serve`].
     pub fn bind(
@@ -111,6 +114,7 @@ impl QuicTransport {
             settings,
             client,
             provider: identity.provider.clone(),
+            roots: Arc::clone(&identity.roots),
             endpoint: endpoint.clone(),
         }));
         core.tasks.spawn(accept::run(core.clone(), endpoint));
@@ -122,7 +126,8 @@ impl QuicTransport {
         }))
     }
 
-    /// Uses another certificate of the same node for new connections. Existing ones go on with the old one.
+    /// Uses another certificate of the same node for new connections. Existing ones go on, unless a CA is no longer trusted:
+    /// then all are replaced.
     pub fn renew(&self, identity: &Identity) -> Result<(), BindError> {
         let core = &self.core;
         let server = tls::server_config(identity, &core.settings);
@@ -132,6 +137,15 @@ impl QuicTransport {
         if let Some(endpoint) = core.endpoint() {
             endpoint.set_server_config(Some(server));
         }
+        let (known, distrusted) = &mut *core.trust.lock();
+        if known
+            .roots
+            .iter()
+            .any(|root| !identity.roots.roots.contains(root))
+        {
+            std::mem::take(distrusted).cancel();
+        }
+        *known = Arc::clone(&identity.roots);
         Ok(())
     }
 
@@ -183,7 +197,11 @@ impl QuicTransport {
             .filter(|_| !core.is_isolated())
             .ok_or_else(unreachable)?;
         let dialled = dial::dial(core, to, &peer.link().addresses()).await;
-        let connection = dialled.map_err(|_| unreachable())?.connection;
+        let dial::Admitted {
+            connection,
+            distrusted,
+            ..
+        } = dialled.map_err(|_| unreachable())?;
         let (mut send, recv) = connection.open_bi().await.map_err(|_| unreachable())?;
         let kind = [Kind::Frames.to_byte()];
         send.write_all(&kind).await.map_err(|_| unreachable())?;
@@ -191,6 +209,7 @@ impl QuicTransport {
         core.tasks.spawn(async move {
             tokio::select! {
                 _ = watched.closed() => {}
+                () = close_when_distrusted(&distrusted, &watched) => {}
                 () = peer.removed.cancelled() => watched.close(codes::NOT_A_PEER, b"removed"),
                 () = own.until_isolated_is(true) => watched.close(codes::CLOSING, b"isolated"),
                 () = own.closing.cancelled() => watched.close(codes::CLOSING, b"shutting down"),

@@ -211,6 +211,31 @@ impl Identity {
         leaf.map_or_else(BTreeSet::new, |leaf| api_names(leaf, &self.cluster))
     }
 
+    /// Whether the node trusts the first certificate in a PEM text.
+    #[must_use]
+    pub fn trusts(&self, ca_pem: &str) -> bool {
+        CertificateDer::from_pem_slice(ca_pem.as_bytes())
+            .is_ok_and(|ca| self.authorities.contains(&ca))
+    }
+
+    /// Whether that CA has signed the node's certificate.
+    #[must_use]
+    pub fn is_issued_by(&self, ca_pem: &str) -> bool {
+        let (Ok(ca), Some(leaf)) = (
+            CertificateDer::from_pem_slice(ca_pem.as_bytes()),
+            self.chain.first().and_then(|leaf| parsed(leaf)),
+        ) else {
+            return false;
+        };
+        parsed(&ca).is_some_and(|ca| {
+            super::signature::has_signed(
+                &ca,
+                leaf.tbs_certificate.as_ref(),
+                &leaf.signature_value.data,
+            )
+        })
+    }
+
     /// Whether the node's certificate file has exactly these cross-certificates.
     #[must_use]
     pub fn has_cross_certificates(&self, pem: &str) -> bool {
