@@ -88,7 +88,8 @@ impl TypedFlags {
         )))
     }
 
-    /// Whether the flags name other recipients than every pending ceremony, where each named holder may propose their own.
+    /// Whether the flags name other recipients than the proposals of named holders, which block nobody.
+    /// A difference from an operator's ceremony is more likely a mistake.
     pub(super) fn is_new_proposal(&self, state: &Json, found: &[&Json]) -> bool {
         let recipients = Self(
             self.0
@@ -99,7 +100,9 @@ impl TypedFlags {
         );
         state["proposals"] == true
             && self.0.iter().all(|(_, name, _)| *name != "id")
-            && found.iter().all(|one| recipients.check(one).is_err())
+            && found
+                .iter()
+                .all(|one| one["by_holder"] == true && recipients.check(one).is_err())
     }
 
     /// Like [`status`], which shows only the oldest of several proposals. `kinds` are those that the command can act on.

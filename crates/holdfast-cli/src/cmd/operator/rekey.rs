@@ -31,7 +31,7 @@ use serde_json::{Map, Value as Json, json};
 /// With --key, the named holders stay unless you set others.
 ///
 /// The rekey is shown before the prompt. Flags that differ from a pending one are refused, but
-/// where holders have names, other holders in --holder start another proposal.
+/// beside a named holder's proposal, other people in --holder start another one.
 #[derive(Args)]
 pub(crate) struct Rekey {
     /// Key share, or `-` for standard input. Prompted for if omitted.

@@ -161,7 +161,11 @@ fn add_open(barrier: &Barrier, txn: &mut Txn, pending: &mut Vec<Json>) -> Result
     let config = txn.trusted_seal_config()?;
     for kind in CeremonyKind::ALL {
         for open in Ceremony::open(txn, kind)? {
-            let shown = json!({ "ceremony": describe(&open), "expires": rfc3339(txn.date(open.expires_ms)) });
+            let shown = json!({
+                "ceremony": describe(&open),
+                "expires": rfc3339(txn.date(open.expires_ms)),
+                "by_holder": open.proposer.is_some(),
+            });
             pending.push(with_progress(
                 shown,
                 &config,
