@@ -296,7 +296,7 @@ impl Barrier {
 
     /// Checks that a snapshot belongs to this cluster. This node must be unsealed: the caller had a token.
     fn check(&self, snapshot: &Snapshot, force: bool) -> Result<(), RestoreError> {
-        let txn = self.begin_local().map_err(|_| RestoreError::Changed)?;
+        let mut txn = self.begin_local().map_err(|_| RestoreError::Changed)?;
         if force {
             return Ok(());
         }
@@ -304,13 +304,20 @@ impl Barrier {
         if snapshot.header.cluster != txn.keys.cluster {
             return refuse("the snapshot is of another cluster");
         }
+        if snapshot.header.time_ms < txn.key_history().map_err(not_carried)?.rotated_ms {
+            return refuse(
+                "the snapshot is from before a rotation of the CA or the audit key; if keys were stolen, it can be forged, and its restore exposes the running CA",
+            );
+        }
         if snapshot.unverified.is_some() {
             return refuse(
                 "this cluster lacks the archive's root key, so only the unseal can check its MACs",
             );
         }
         if tag(&tag_key(&txn.keys), &snapshot.end.digest) != snapshot.end.tag {
-            return refuse("the snapshot was not written by an unsealed node of this cluster");
+            return refuse(
+                "the snapshot was not written by an unsealed node of this cluster with the present audit key",
+            );
         }
         let current = SealConfig::of(&*txn.view)?;
         let is_valid = |seal: &ShareSeal| {

@@ -266,6 +266,11 @@ impl Keyring {
             .retain(|key| key.version > up_to || key.version == newest);
     }
 
+    /// Replaces the audit key.
+    pub fn rotate_audit_key<R: CryptoRng>(&mut self, rng: &mut R) {
+        self.parts.audit = random_key(rng);
+    }
+
     /// The key that encrypts audit salts.
     #[must_use]
     pub const fn audit_key(&self) -> &SecretKey {
