@@ -120,12 +120,13 @@ const RESERVED: [&str; 6] = [
     "sys/recover",
 ];
 /// Routes whose bodies can be larger than memory.
-const UPLOADS: [&str; 5] = [
+const UPLOADS: [&str; 6] = [
     "sys/restore/contents",
     "sys/restore/preview",
     "sys/storage/raft/snapshot",
     "sys/storage/raft/snapshot-force",
     "sys/storage/raft/snapshot-load",
+    "sys/storage/raft/snapshot-load-force",
 ];
 /// Longest time of a request with such a body.
 const UPLOAD_TIME: Duration = Duration::from_hours(6);

@@ -3,7 +3,7 @@
 use crate::checkpoints;
 use crate::hasher::Hasher;
 use crate::settings::{DEVICES_MAX, Entry, HEADERS_MAX, IS_STREAM, Settings, audited};
-use holdfast_barrier::{Name, Stored};
+use holdfast_barrier::{AuditKey, Name, Stored};
 use holdfast_contract::{
     Call, Field, FieldKind, Guard, InertFields, Object, Refusal, Reply, Route, SysContext,
     SysMethod,
@@ -81,7 +81,7 @@ pub static ROUTES: &[Route] = &[
     .guard(Guard::Sudo),
     Route::new(
         "audit-hash/{path*}",
-        "Computes an audit device's HMAC of a value, to search the log for it.",
+        "Computes an audit device's HMAC of a value, to search the log for it. `retired_hashes` are those of earlier audit keys, oldest first.",
         &[
             PATH,
             Field::new("input", FieldKind::Text, "The value to hash.").required(),
@@ -209,7 +209,10 @@ fn enable(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
             ));
         }
     };
-    let id = Hasher::new(ctx.txn.audit_key(), "").text(&format!("{kind}/{path}"));
+    // From the first key, so that a device that is enabled again after a rotation continues its log.
+    let derive = |key: AuditKey<'_>| Hasher::new(key, "").text(&format!("{kind}/{path}"));
+    let first = ctx.txn.with_retired_audit_keys(derive)?.into_iter().next();
+    let id = first.unwrap_or_else(|| derive(ctx.txn.audit_key()));
     let id: String = id.chars().rev().take(16).collect();
     let mut entry = Entry {
         path,
@@ -261,7 +264,14 @@ fn hash(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         .ok_or_else(|| Refusal::field("path", "is not an audit device: unknown audit backend"))?;
     let hasher = Hasher::new(ctx.txn.audit_key(), &device.accessor);
     let input = call.fields.text("input").unwrap_or_default();
-    Ok(Reply::doubled(json!({ "hash": hasher.text(input) })))
+    let mut shown = json!({ "hash": hasher.text(input) });
+    let retired = ctx
+        .txn
+        .with_retired_audit_keys(|key| Hasher::new(key, &device.accessor).text(input))?;
+    if !retired.is_empty() {
+        shown["retired_hashes"] = retired.into();
+    }
+    Ok(Reply::doubled(shown))
 }
 
 fn list_checkpoints(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {

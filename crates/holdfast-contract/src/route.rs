@@ -355,7 +355,10 @@ pub enum NodeAction {
         force: bool,
     },
     /// Load a snapshot, to read single secrets from it.
-    LoadSnapshot,
+    LoadSnapshot {
+        /// Also one that only a retired audit key authenticates.
+        force: bool,
+    },
     /// Lists what is in the snapshot in the body.
     SnapshotContents,
     /// Compares the snapshot in the body with the state.
@@ -406,6 +409,8 @@ pub enum MembersAction {
     Demote,
     /// Remove a node.
     Remove,
+    /// Show the rotation of the cluster CA, or take a step in it.
+    RotateCa,
 }
 
 /// An action of key holders.

@@ -5,9 +5,10 @@ use crate::config::{Config, ConfigError, TlsChoice};
 use crate::node_dir::certificate_file;
 use crate::start::load_identity;
 use holdfast_api::{LiveTls, TlsFiles};
-use holdfast_request::{Certificates, Core, certificate_names, check_tls_names};
+use holdfast_request::{Certificates, Core, NodeTrust, certificate_names, check_tls_names};
 use holdfast_transport::{
-    Identity, NodeKey, QuicTransport, certificate_expires_at, normal_name, replace_secret_file,
+    ClusterAuthority, Identity, NodeKey, QuicTransport, certificate_expires_at, normal_name,
+    replace_public_file, replace_secret_file,
 };
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
@@ -208,8 +209,26 @@ impl Renewal {
         {
             return Ok(());
         }
+        // The local state may be outdated, so only `Core::follow_ca` changes the issuer of a working certificate.
+        if is_valid
+            && self
+                .core
+                .issuing_ca()
+                .is_ok_and(|ca| self.identity.trusts(&ca) && !self.identity.is_issued_by(&ca))
+        {
+            return Ok(());
+        }
+        self.write_certificate(lifetime, &names, clock_agrees)
+    }
+
+    fn write_certificate(
+        &self,
+        lifetime: Duration,
+        names: &[String],
+        clock_agrees: Option<bool>,
+    ) -> Result<(), String> {
         // Peers refuse a certificate that is not valid, so its node cannot compare clocks first.
-        if !clock_agrees.unwrap_or(!is_valid) {
+        if !clock_agrees.unwrap_or(!self.identity.is_valid_at(now_s())) {
             let text =
                 "the certificate is not renewed until this node's clock agrees with its peers'";
             return Err(text.to_owned());
@@ -218,7 +237,7 @@ impl Renewal {
         let key = NodeKey::generate().map_err(|error| text(&error))?;
         let request = key.request().map_err(|error| text(&error))?;
         let id = self.config.node_id();
-        let issued = self.core.certify_node(&request, id, &names, lifetime);
+        let issued = self.core.certify_node(&request, id, names, lifetime);
         let certificate = issued.map_err(|error| text(&error))?.ok_or(
             "cannot renew the certificate: the cluster does not have the key of its authority; set peer.ca_key_file on one node",
         )?;
@@ -230,6 +249,62 @@ impl Renewal {
         Identity::load(&ca, pem, pem, id, &self.config.cluster.name)
             .map_err(|error| text(&error))?;
         replace_secret_file(&self.config.peer.cert_file, pem).map_err(|error| text(&error))
+    }
+}
+
+/// The node's files in a rotation of the CA.
+pub(crate) struct TrustFiles<'a> {
+    pub(crate) renewal: &'a mut Renewal,
+    pub(crate) tls_names: &'a [String],
+    pub(crate) clock_agrees: Option<bool>,
+}
+
+impl TrustFiles<'_> {
+    fn lifetime(&self) -> Result<Duration, &'static str> {
+        self.renewal.config.certificate_lifetime().ok_or("it does not renew its own certificate; set peer.certificate_lifetime, or see \"Rotating your own CA\" in docs/operations/tls.md")
+    }
+}
+
+impl NodeTrust for TrustFiles<'_> {
+    fn trusts(&self, ca_pem: &str) -> bool {
+        self.renewal.identity.trusts(ca_pem)
+    }
+
+    fn is_issued_by(&self, ca_pem: &str) -> bool {
+        self.renewal.identity.is_issued_by(ca_pem)
+    }
+
+    fn set_trusted(&mut self, ca_pem: &str, is_trusted: bool) -> Result<(), String> {
+        let file = &self.renewal.config.peer.ca_file;
+        let failed = |error| format!("cannot update {}: {error}", file.display());
+        let old =
+            String::from_utf8_lossy(&holdfast_text::read_pem(file).map_err(failed)?).into_owned();
+        let mut blocks: Vec<&str> = old
+            .split_inclusive("-----END CERTIFICATE-----")
+            .map(str::trim)
+            .filter(|block| !block.is_empty() && !ClusterAuthority::is_among(ca_pem, block))
+            .collect();
+        if is_trusted {
+            self.lifetime()?;
+            blocks.push(ca_pem.trim());
+        } else if self.is_issued_by(ca_pem) {
+            return Err(
+                "its certificate is still from the retired CA; replace the node".to_owned(),
+            );
+        }
+        // A file that has the CA is written too, because a crash may have prevented its sync.
+        if is_trusted || ClusterAuthority::is_among(ca_pem, &old) {
+            replace_public_file(file, (blocks.join("\n") + "\n").as_bytes()).map_err(failed)?;
+        }
+        self.renewal.files = stamps(&self.renewal.config);
+        self.renewal.reload()
+    }
+
+    fn renew(&mut self) -> Result<(), String> {
+        let names = self.renewal.wanted_names(self.tls_names);
+        self.renewal
+            .write_certificate(self.lifetime()?, &names, self.clock_agrees)?;
+        self.renewal.reload_if_changed()
     }
 }
 

@@ -1,7 +1,7 @@
 //! What a node does for itself every second: follows its settings, keeps its certificates current, moves the authority's key
 //! into the cluster's state, keeps the file with the members up to date, and notices its removal.
 
-use crate::certificates::Renewal;
+use crate::certificates::{Renewal, TrustFiles};
 use crate::config::{Config, Member, TimingPreset};
 use crate::node_dir::{erase, members_text};
 use crate::settings::LiveSettings;
@@ -75,6 +75,7 @@ impl Upkeep {
             let mut report = self.settings.report.clone();
             let names = &report.applied.tls_names;
             results.extend(self.renewal.round(names, self.consensus.clock_agrees()));
+            results.push(self.follow_ca(names).await);
             report.missing_tls_names = self.renewal.missing_names(names);
             report.configuration_error = report
                 .configuration_error
@@ -106,6 +107,18 @@ impl Upkeep {
                 tracing::error!(error, "certificates not reloaded");
             }
         }
+    }
+
+    async fn follow_ca(&mut self, tls_names: &[String]) -> Result<(), String> {
+        let mut files = TrustFiles {
+            renewal: &mut self.renewal,
+            tls_names,
+            clock_agrees: self.consensus.clock_agrees(),
+        };
+        self.core
+            .follow_ca(&mut files)
+            .await
+            .map_err(|error| format!("cannot follow the change of the cluster CA: {error}"))
     }
 
     /// Completes the restore of a snapshot.

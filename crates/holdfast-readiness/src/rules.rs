@@ -4,6 +4,7 @@ use crate::facts::{Fact, Facts, ScheduleFacts, Unknown};
 use crate::report::{Checked, Weight};
 use crate::rules_of_quorum::faults;
 use holdfast_sanitize::shell_word;
+use holdfast_wire::undo::RecoveryStatus;
 use holdfast_wire::{ArchiveProbe, AuditDevice, HolderCustody, SwitchEffect, UnrevokedLeases};
 
 /// The RPO of a continuous backup.
@@ -341,7 +342,54 @@ pub(crate) fn policies(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     Ok(())
 }
 
-/// Only advice: the cluster cannot tell which of the restored differences were intended.
+fn retired_keys(status: &RecoveryStatus, checked: &mut Checked) {
+    const ROUTINE: &str =
+        "if the keys were retired only as a routine: holdfast delete sys/restore/revived-keys";
+    if let Some(names) = &status.revived_holders {
+        let (weight, what) = match names.join(", ").as_str() {
+            "" => (
+                Weight::Advice,
+                "A restore has brought back retired key shares or root keys".to_owned(),
+            ),
+            names => (
+                Weight::Serious,
+                format!("A restore has brought back removed keys of these key holders: {names}"),
+            ),
+        };
+        checked.add(
+            weight,
+            what,
+            "they open the cluster and its new backups",
+            format!("repeat the rekey: holdfast operator rekey; {ROUTINE}"),
+        );
+    }
+    for (is_exposed, key, command) in [
+        (status.exposed_ca, "cluster CA", "rotate-ca prepare"),
+        (status.exposed_audit_key, "audit key", "rotate --audit-key"),
+    ] {
+        if is_exposed == Some(true) {
+            let fix = format!(
+                "repeat docs/operations/compromise.md, where `holdfast operator {command}` follows the rekey; {ROUTINE}"
+            );
+            checked.add(
+                Weight::Serious,
+                format!("A restore has put the {key} under keys from before a rotation"),
+                "a thief of those keys may have it, and backups stay paused",
+                fix,
+            );
+        }
+    }
+    if status.ca_rotation_unfinished == Some(true) {
+        checked.add(
+            Weight::Serious,
+            "A rotation of the cluster CA is unfinished",
+            "nodes may trust both CAs",
+            "holdfast operator rotate-ca status",
+        );
+    }
+}
+
+/// Mostly advice: the cluster cannot tell which of the restored differences were intended.
 pub(crate) fn recovery(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     const DONE: &str = "when all of these are done: holdfast delete sys/restore/status";
     let Ok(status) = facts
@@ -351,6 +399,7 @@ pub(crate) fn recovery(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     else {
         return Ok(());
     };
+    retired_keys(status, checked);
     if status.repairing {
         checked.skip_harmless("the leader has not yet examined the last restore or quorum recovery; check again in a minute");
     }

@@ -7,6 +7,7 @@ use crate::base::load::Load;
 use crate::base::waiting::WaitLimits;
 use crate::base::{Base, NodeInfo};
 use crate::cluster::gameday::injector::FaultInjector;
+use crate::cluster::members::ca_follower::{self, NodeTrust};
 use crate::cluster::members::{self, Authority, Observed, authority, carried, restored_ca};
 use crate::cluster::own_state::{Certificates, OwnState, SettingsReport, StartSettings};
 use crate::cluster::settings::{self, SettingsRevision};
@@ -103,6 +104,13 @@ impl Core {
     #[must_use]
     pub fn with_backup_destination(mut self, destination: Arc<dyn BackupDestination>) -> Self {
         self.snapshots.simulated = Some(destination);
+        self
+    }
+
+    /// Makes rotations derive their CA from a seed, for simulations.
+    #[must_use]
+    pub const fn with_ca_generator(mut self, generate: fn([u8; 32]) -> Authority) -> Self {
+        self.own_state.ca_generator = Some(generate);
         self
     }
 
@@ -274,6 +282,16 @@ impl Core {
     /// The cross-certificates that [`Core::certify_node`] appends after disaster recovery, in PEM.
     pub fn cross_certificates(&self) -> Result<String, Refusal> {
         restored_ca::cross_certificates(&self.base)
+    }
+
+    /// The certificate of the CA that [`Core::certify_node`] uses, in PEM.
+    pub fn issuing_ca(&self) -> Result<String, Refusal> {
+        members::authority_certificate(&mut self.base.begin_local()?)
+    }
+
+    /// Does this node's part of a change of the cluster CA.
+    pub async fn follow_ca(&self, files: &mut dyn NodeTrust) -> Result<(), Refusal> {
+        Box::pin(ca_follower::follow(&self.base, files)).await
     }
 
     /// Stores the cluster CA that this node trusts, unless it is stored already.

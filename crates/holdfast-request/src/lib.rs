@@ -33,6 +33,7 @@ pub use base::tenants::Tenant;
 pub use base::waiting::WaitLimits;
 pub use base::{NodeInfo, index};
 pub use cluster::gameday::injector::FaultInjector;
+pub use cluster::members::ca_follower::NodeTrust;
 pub use cluster::members::{Authority, CERTIFICATE_LIFETIME, certificate_names, check_tls_names};
 pub use cluster::own_state::{Certificates, SettingsReport, StartSettings};
 pub use cluster::settings::{ClusterSettings, SettingsRevision, holder_address};

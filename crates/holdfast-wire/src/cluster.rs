@@ -260,3 +260,33 @@ pub struct AffectedRule {
     /// The first route with this effect, relative to the namespace.
     pub route: String,
 }
+
+/// How far the rotation of the cluster CA is. It is also stored, so append variants only.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum CaPhase {
+    #[default]
+    None,
+    /// Nodes trust both CAs.
+    Prepared,
+    /// They get certificates of the new one.
+    Switched,
+    /// They distrust the old one.
+    Finished,
+    /// They get certificates of the old one again.
+    RollingBack,
+    /// They distrust the new one.
+    RolledBack,
+}
+
+/// `sys/rotate/ca`.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct CaRotationStatus {
+    pub phase: CaPhase,
+    /// The members that have not done their part of this phase, each with the reason.
+    pub waiting_for: BTreeMap<u64, String>,
+    /// What clients should trust now.
+    pub ca_pem: String,
+    /// Whether the new CA's certificates are also valid for clients that trust only the old one.
+    pub cross_signed: bool,
+}

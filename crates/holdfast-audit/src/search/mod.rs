@@ -46,6 +46,9 @@ pub struct Query {
     pub operation: String,
     /// Accessor of the token, hashed as in the records.
     pub accessor: String,
+    /// Its hashes under retired audit keys. Each node computes them.
+    #[serde(skip)]
+    pub retired_accessors: Vec<String>,
     /// Id of the entity.
     pub entity_id: String,
     /// Id of the request.
@@ -447,7 +450,8 @@ impl Query {
             && (event.path.starts_with(&self.path) || secrets.any(|path| self.includes(path)))
             && (is(&self.operation, &event.operation)
                 || self.operation == "update" && event.operation == "create")
-            && is(&self.accessor, &event.accessor)
+            && (is(&self.accessor, &event.accessor)
+                || self.retired_accessors.contains(&event.accessor))
             && is(&self.entity_id, &event.entity_id)
             && is(&self.request_id, &event.id)
             && (!self.errors || !event.error.is_empty())

@@ -14,6 +14,7 @@ fn query() -> Query {
         path: String::new(),
         operation: String::new(),
         accessor: String::new(),
+        retired_accessors: Vec::new(),
         entity_id: String::new(),
         request_id: String::new(),
         errors: false,

@@ -64,6 +64,8 @@ pub(crate) struct OwnState {
     /// Unset on a node without a configuration, as in the simulator.
     pub(crate) settings: OnceLock<StartSettings>,
     pub(crate) report: Mutex<SettingsReport>,
+    /// Creates the CA of a rotation from a seed, so that simulations are deterministic.
+    pub(crate) ca_generator: Option<fn([u8; 32]) -> Authority>,
     /// The cluster CA, while its key is still in a file of this node.
     pub(crate) offered_authority: tokio::sync::Mutex<Option<Authority>>,
 }

@@ -111,6 +111,7 @@ fn query(fields: &Fields, now_ms: u64) -> Result<Query, Refusal> {
         path: text("path").trim_start_matches('/').to_owned(),
         operation,
         accessor: text("accessor"),
+        retired_accessors: Vec::new(),
         entity_id: text("entity_id"),
         request_id: text("request_id"),
         errors: fields.boolean("errors").unwrap_or_default(),
@@ -201,6 +202,11 @@ async fn search_own(
         let device = files.max_by_key(|one| one.required).cloned();
         let device = device.ok_or("no audit device writes to a file")?;
         if !query.accessor.is_empty() && !query.accessor.starts_with(HASHED) {
+            query.retired_accessors = txn
+                .with_retired_audit_keys(|key| {
+                    Hasher::new(key, &device.accessor).text(&query.accessor)
+                })
+                .map_err(|why| why.to_string())?;
             let hasher = Hasher::new(txn.audit_key(), &device.accessor);
             query.accessor = hasher.text(&query.accessor);
         }

@@ -141,7 +141,9 @@ impl Core {
                     .await
             }
             NodeAction::ProbeSnapshot => Box::pin(snapshots.probe_saved(base, fields)).await,
-            NodeAction::LoadSnapshot => snapshots.load_snapshot(barrier, client).await,
+            NodeAction::LoadSnapshot { force } => {
+                snapshots.load_snapshot(base, client, force).await
+            }
             NodeAction::SnapshotContents => contents::list(snapshots, barrier, client).await,
             NodeAction::PreviewRestore => Box::pin(snapshots.preview_restore(base, client)).await,
             NodeAction::LoadedSnapshots => Ok(snapshots.loaded_snapshots()),

@@ -140,7 +140,7 @@ fn described(route: &Route, mount: &str, acl: &Acl) -> Json {
             (
                 Run::OnNode(
                     NodeAction::RestoreSnapshot { .. }
-                    | NodeAction::LoadSnapshot
+                    | NodeAction::LoadSnapshot { .. }
                     | NodeAction::SnapshotContents
                     | NodeAction::PreviewRestore,
                 ),

@@ -96,6 +96,7 @@ pub(crate) async fn store_authority(
         if load(txn)?.is_some_and(|known| known.cert_pem == authority.cert_pem) {
             return Ok(());
         }
+        super::ca_rotation::check_idle(txn)?;
         restored_ca::cross_sign(txn, authority, discard)?;
         Ok(replace(txn, Some(authority))?)
     })

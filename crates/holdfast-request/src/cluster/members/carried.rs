@@ -1,6 +1,7 @@
 //! Carries membership data across a snapshot restore: the cluster CA, the next node ID, and each
 //! node's intended role. The snapshot can be old, or of another cluster.
 
+use super::ca_rotation::CaRotation;
 use super::plans::{self, Plans};
 use super::{authority, invitations, restored_ca};
 use crate::base::Base;
@@ -8,9 +9,10 @@ use crate::base::transactions::DEADLINE;
 use crate::cluster::own_state::OwnState;
 use crate::cluster::snapshots::follow_ups::CarriedComparison;
 use authority::Authority;
-use holdfast_barrier::{CommitError, Freshness, Txn, TxnError};
+use holdfast_barrier::{CommitError, FormatGate, Freshness, KeyHistory, Txn, TxnError};
 use holdfast_contract::Refusal;
 use holdfast_transport::ClusterAuthority;
+use holdfast_types::ClusterId;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
@@ -20,6 +22,10 @@ struct Carried {
     next_id: u64,
     plans: Plans,
 }
+
+/// Precedes [`CarriedKeys`]. No comparison begins so.
+const KEYS_FOLLOW: [u8; 10] = [0xff; 10];
+type CarriedKeys = (CaRotation, (ClusterId, KeyHistory));
 
 /// Collects it, see [`holdfast_barrier::Barrier::carry`].
 pub(crate) fn collect(txn: &mut Txn) -> Result<Zeroizing<Vec<u8>>, TxnError> {
@@ -31,6 +37,13 @@ pub(crate) fn collect(txn: &mut Txn) -> Result<Zeroizing<Vec<u8>>, TxnError> {
     let mut bytes = Zeroizing::new(
         postcard::to_allocvec(&carried).expect("plain data that postcard can encode"),
     );
+    if txn.supports(FormatGate::TRUST_ROTATION)? {
+        let keys: CarriedKeys = (CaRotation::load(txn)?, txn.keys_before_restore()?);
+        bytes.extend(
+            postcard::to_allocvec(&(KEYS_FOLLOW, keys))
+                .expect("plain data that postcard can encode"),
+        );
+    }
     // Earlier releases ignore what follows.
     bytes.append(&mut txn.unseal().memory::<CarriedComparison>().0.lock());
     Ok(bytes)
@@ -55,7 +68,20 @@ pub(crate) async fn restore_members(
     let carried = taken
         .as_ref()
         .and_then(|bytes| postcard::take_from_bytes::<Carried>(bytes).ok());
-    if let Some((carried, comparison)) = carried {
+    if let Some((carried, mut comparison)) = carried {
+        if let Some(Ok(((rotation, keys), rest))) = comparison
+            .strip_prefix(&KEYS_FOLLOW)
+            .map(postcard::take_from_bytes::<CarriedKeys>)
+        {
+            comparison = rest;
+            txn.key_admin().note_revived_keys(keys)?;
+            // Nodes would trust the rotation's CA, so its writer must have had the key of a trusted one.
+            if carried.authority.as_ref().is_some_and(|ca| {
+                ClusterAuthority::is_among(&ca.cert_pem, trusted_pem) && ca.open().is_ok()
+            }) {
+                rotation.put_back(&mut txn)?;
+            }
+        }
         CarriedComparison::store(&mut txn, comparison)?;
         invitations::continue_at(&mut txn, carried.next_id)?;
         plans::store(&mut txn, &carried.plans)?;
@@ -75,7 +101,7 @@ pub(crate) async fn restore_members(
 }
 
 /// Fails until [`restore_members`] has run.
-pub(super) fn check(txn: &Txn) -> Result<(), Refusal> {
+pub(crate) fn check(txn: &Txn) -> Result<(), Refusal> {
     if txn.has_carried()? {
         let text = "a snapshot was just restored, and the members are not known yet; try again";
         return Err(Refusal::Unavailable(text.to_owned()));

@@ -5,6 +5,7 @@
 //!   crash, and gets a new node id each time: ids are never reused.
 
 use super::authority;
+use super::ca_rotation::check_idle;
 use super::names::check_tls_names;
 use super::plans::{self, Plan};
 use holdfast_barrier::{Appended, FormatGate, HmacPurpose, Name, Stored, Txn, TxnError};
@@ -98,6 +99,14 @@ pub(super) fn continue_at(txn: &mut Txn, next_id: u64) -> Result<(), TxnError> {
     txn.store(&name(), &all)
 }
 
+pub(super) fn void_all(txn: &mut Txn) -> Result<(), TxnError> {
+    let none = Invitations {
+        next_id: next_id(txn)?,
+        ..Invitations::default()
+    };
+    txn.store(&name(), &none)
+}
+
 fn proof(txn: &Txn, id: &[u8; 16]) -> [u8; 16] {
     let hash = txn.hmac(HmacPurpose::INVITATION, &[id]);
     let mut proof = [0; 16];
@@ -118,6 +127,7 @@ pub(super) fn is_genuine(txn: &Txn, token: &Invitation) -> bool {
 /// `sys/cluster/invite`.
 pub(crate) fn create(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
+    check_idle(ctx.txn)?;
     let ttl = call.fields.duration("ttl").unwrap_or(TTL);
     if !(TTL_MIN..=TTL_MAX).contains(&ttl) {
         return Err(Refusal::field("ttl", "must be 1 minute to 7 days"));
@@ -182,6 +192,7 @@ pub(super) fn redeem(
 ) -> Result<(Plan, Option<u64>), Refusal> {
     let now_ms = txn.now_ms();
     let mut all = load(txn)?;
+    check_idle(txn)?;
     guest.node = all.next_id.max(highest_id + 1);
     all.next_id = guest.node + 1;
     let open = find(&mut all, token, now_ms).ok_or(Refusal::Denied)?;
@@ -214,6 +225,7 @@ pub(super) fn close(txn: &mut Txn, token: &Invitation, node: u64) -> Result<bool
 
 /// The machine that used an invitation.
 pub(super) fn guest(txn: &mut Txn, token: &Invitation) -> Result<Guest, Refusal> {
+    check_idle(txn)?;
     let now_ms = txn.now_ms();
     let mut all = load(txn)?;
     let open = find(&mut all, token, now_ms);

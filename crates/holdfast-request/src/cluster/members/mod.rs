@@ -2,6 +2,8 @@
 
 pub(crate) mod authority;
 mod autopilot;
+pub(crate) mod ca_follower;
+pub(crate) mod ca_rotation;
 pub(crate) mod carried;
 mod invitations;
 mod names;
@@ -62,6 +64,7 @@ pub(crate) async fn act_on_members(
 ) -> Result<Reply, Refusal> {
     match action {
         MembersAction::Join => join(base, own_state, fields).await,
+        MembersAction::RotateCa => Box::pin(ca_rotation::act(base, own_state, fields)).await,
         MembersAction::Configuration => Ok(show::show_configuration(&base.barrier)),
         MembersAction::State => show_state(&base.barrier, observed),
         MembersAction::Promote => {

@@ -7,13 +7,13 @@
 use super::authority::{self, Authority};
 use super::carried;
 use crate::base::Base;
-use holdfast_barrier::{Name, Stored, Txn};
+use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_contract::Refusal;
-use holdfast_transport::ClusterAuthority;
+use holdfast_transport::{AuthorityError, ClusterAuthority};
 use holdfast_types::{Class, NamespaceId};
 use serde::{Deserialize, Serialize};
 
-/// Maximum number of earlier clusters whose CA verifies a cluster after repeated disaster recovery.
+/// Maximum number of earlier CAs that verify a cluster after repeated disaster recovery or CA rotations.
 /// Beyond it, the oldest is dropped.
 const PREDECESSORS_MAX: usize = 4;
 
@@ -66,12 +66,43 @@ pub(super) fn cross_sign(txn: &mut Txn, own: &Authority, discard: bool) -> Resul
     Ok(txn.store(&name(), &record)?)
 }
 
+/// The cross-certificates for the CA that a rotation creates; none if the present one cannot sign it.
+pub(super) fn chain_of_successor(
+    txn: &mut Txn,
+    old: &Authority,
+    new: &Authority,
+) -> Result<Vec<String>, Refusal> {
+    let signed = match old.open()?.cross_sign(&new.open()?) {
+        Err(AuthorityError::CrossSign) => return Ok(Vec::new()),
+        signed => signed.map_err(authority::refused)?,
+    };
+    let stored = txn.load::<CrossCertificates>(&name())?;
+    let earlier = stored.iter().flat_map(|stored| stored.chain.clone());
+    Ok(std::iter::once(signed)
+        .chain(earlier)
+        .take(PREDECESSORS_MAX)
+        .collect())
+}
+
+/// Exchanges the stored cross-certificates for others.
+pub(super) fn swap_chain(txn: &mut Txn, other: &mut Vec<String>) -> Result<(), TxnError> {
+    let stored = txn.load::<CrossCertificates>(&name())?;
+    let record = CrossCertificates {
+        chain: std::mem::replace(
+            other,
+            stored.map_or_else(Vec::new, |stored| stored.chain.clone()),
+        ),
+        considered_ms: txn.now_ms() + 1,
+    };
+    txn.store(&name(), &record)
+}
+
 fn sign(restored: &Authority, own: &Authority) -> Result<String, Refusal> {
     let signed = restored.open()?.cross_sign(&own.open()?);
     signed.map_err(|why| Refusal::Invalid(why.to_string()))
 }
 
-/// The certificates that follow a node's own, in PEM. Empty unless the cluster has replaced another.
+/// The certificates that follow a node's own, in PEM. Empty unless the CA has replaced another.
 pub(super) fn chain(txn: &mut Txn) -> Result<String, Refusal> {
     carried::check(txn)?;
     let stored = txn.load::<CrossCertificates>(&name())?;

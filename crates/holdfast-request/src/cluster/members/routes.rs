@@ -44,6 +44,23 @@ pub(crate) static NODE_ROUTES: &[Route] = &[
     )
     .guard(Guard::Open),
     Route::new(
+        "rotate/ca",
+        "Shows the phase of the rotation of the cluster CA, and the members that it waits for.",
+        &[],
+        &[action(Operation::Read, MembersAction::RotateCa)],
+    )
+    .guard(Guard::Sudo),
+    Route::new(
+        "rotate/ca",
+        "Takes a step in the rotation of the cluster CA. Each can be repeated. After a switch, `rollback` takes two calls.",
+        &[
+            public("step", FieldKind::Text, "`prepare`, `switch`, `finish` or `rollback`.").required(),
+            public("clients_updated", FieldKind::Boolean, "All clients trust the new CA. It allows `switch` without a cross-certificate, and makes `finish` discard all cross-certificates."),
+        ],
+        &[action(Operation::Write, MembersAction::RotateCa)],
+    )
+    .guard(Guard::Sudo),
+    Route::new(
         "cluster/nodes",
         "Lists the API addresses of the nodes, for client failover.",
         &[],

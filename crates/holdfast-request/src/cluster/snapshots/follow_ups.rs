@@ -5,6 +5,7 @@
 
 use super::{blocking, not_received, preview};
 use crate::base::{Base, mount_copies, mount_retention};
+use crate::cluster::members::ca_rotation::CaRotation;
 use holdfast_barrier::snapshot::OpenSnapshot;
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_contract::{Call, Guard, Refusal, Reply, Route, SysContext, SysMethod};
@@ -155,7 +156,12 @@ fn is_repairing(txn: &mut Txn) -> Result<bool, TxnError> {
 fn read(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let list = FollowUps::load(ctx.txn)?;
+    let history = ctx.txn.key_history()?;
     Ok(Reply::json(json!(RecoveryStatus {
+        revived_holders: ctx.txn.revived_holders()?,
+        exposed_ca: Some(history.exposes_ca),
+        exposed_audit_key: Some(history.exposes_audit_key),
+        ca_rotation_unfinished: Some(CaRotation::load(ctx.txn)?.is_unfinished()),
         repairing: is_repairing(ctx.txn)?,
         lost_after: list
             .losses

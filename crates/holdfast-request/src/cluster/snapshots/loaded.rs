@@ -3,6 +3,7 @@
 
 use super::files::{self, FileError};
 use super::{BEGINNING_TIME, blocking, not_received};
+use crate::base::Base;
 use crate::cluster::snapshots::Snapshots;
 use holdfast_barrier::snapshot::{OpenError, OpenSnapshot};
 use holdfast_barrier::{Barrier, Txn};
@@ -76,15 +77,21 @@ impl Snapshots {
     /// Loads the snapshot in the request's body.
     pub(crate) async fn load_snapshot(
         &self,
-        barrier: &Arc<Barrier>,
+        base: &Base,
         client: &Client,
+        force: bool,
     ) -> Result<Reply, Refusal> {
+        let barrier = &base.barrier;
         let snapshot = self.receive_open(barrier, client).await?;
         let mut random = [0; 16];
         barrier.environment().fill(&mut random);
         let id = hyphenated(random);
         // Shows whether the keys are right.
-        barrier.begin_in(&snapshot).map_err(not_opened)?;
+        let saved = barrier.begin_in(&snapshot).map_err(not_opened)?;
+        if !force && base.begin_local()?.has_other_audit_key(&saved) {
+            let text = "only a retired audit key authenticates this snapshot, so a thief of that key could have written it; if you trust its origin, use --force (sys/storage/raft/snapshot-load-force)";
+            return Err(Refusal::Invalid(text.to_owned()));
+        }
         let mut loaded = Loaded {
             id: id.clone(),
             until: Instant::now() + LOADED_TIME,

@@ -94,6 +94,11 @@ pub(super) async fn compare(base: &Base, file: &OpenSnapshot) -> Result<RestoreP
             differences: listed.into_values().take(LISTED_MAX).collect(),
             partial: partial.into_iter().take(LISTED_MAX).collect(),
             only_full: only_full.into_iter().take(LISTED_MAX).collect(),
+            predates_rotation: Some(
+                comparison.saved.key_history()?.rotated_ms
+                    < comparison.live.key_history()?.rotated_ms
+                    || comparison.live.has_other_audit_key(&comparison.saved),
+            ),
             shares_changed: comparison.live.lacks_shares_of(&comparison.saved)?,
             opens_old_state: comparison.live.is_opened_by(&mut comparison.saved)?,
         })

@@ -60,9 +60,16 @@ pub(crate) static NODE_ROUTES: &[Route] = &[
         "Loads a snapshot into this node for an hour. Clients then read secrets from it with the parameter `read_snapshot_id`.",
         &[],
         &[
-            Method::node(Operation::Write, NodeAction::LoadSnapshot),
+            Method::node(Operation::Write, NodeAction::LoadSnapshot { force: false }),
             Method::node(Operation::Read, NodeAction::LoadedSnapshots),
         ],
+    )
+    .guard(Guard::Sudo),
+    Route::new(
+        "storage/raft/snapshot-load-force",
+        "Loads a snapshot even if only a retired audit key authenticates it.",
+        &[],
+        &[Method::node(Operation::Write, NodeAction::LoadSnapshot { force: true })],
     )
     .guard(Guard::Sudo),
     Route::new(

@@ -29,6 +29,8 @@ const RETAIN_MAX: i64 = 10_000;
 /// settings may be ten times as long.
 const TEXT_BYTES_MAX: usize = 200;
 
+const EXPOSED: &str = "paused, because a restore has put the cluster CA under keys from before a rotation; `holdfast operator check` lists the steps";
+
 pub(super) const NAME: Field = public("name", FieldKind::Text, "Name of the schedule.").in_path();
 const SETTINGS: [Field; 18] = [
     NAME,
@@ -397,7 +399,7 @@ fn names(txn: &mut Txn) -> Result<Vec<String>, TxnError> {
 
 /// The schedule whose next snapshot has been due for the longest time. So one that is always due does not stop the others.
 pub(crate) fn due(txn: &mut Txn) -> Result<Option<(String, Arc<Schedule>)>, TxnError> {
-    if txn.is_outbound_paused()? {
+    if txn.is_outbound_paused()? || txn.key_history()?.is_exposed() {
         return Ok(None);
     }
     let mut due = Vec::new();
@@ -423,6 +425,7 @@ pub(super) fn continuous(txn: &mut Txn) -> Result<Vec<(String, Arc<Schedule>)>, 
             && schedule.continuous
             && !schedule.is_paused(txn)
             && !txn.is_outbound_paused()?
+            && !txn.key_history()?.is_exposed()
         {
             all.push((name, schedule));
         }
@@ -465,6 +468,18 @@ pub(crate) fn obstacle_for_holders(txn: &mut Txn) -> Result<Option<&'static str>
             .predates_rekey(txn)?
             .then_some("the newest scheduled snapshot is from before the last rekey"),
     })
+}
+
+/// Makes all schedules due, so that the newest backups have the present keys.
+pub(crate) fn run_all(txn: &mut Txn) -> Result<(), TxnError> {
+    for name in names(txn)? {
+        let status = Status {
+            next_ms: txn.now_ms(),
+            ..load_status(txn, &name)?
+        };
+        store_status(txn, &name, &status)?;
+    }
+    Ok(())
 }
 
 fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
@@ -583,6 +598,9 @@ fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         has_segments: continuous || known.is_some_and(|known| known.has_segments),
     };
     schedule.check(ctx.txn)?;
+    if ctx.txn.key_history()?.is_exposed() {
+        return Err(Refusal::Invalid(EXPOSED.to_owned()));
+    }
     if known.is_some_and(|known| {
         !continuous || known.is_paused(ctx.txn) || known.location() != schedule.location()
     }) {
@@ -684,7 +702,9 @@ fn read_status(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> 
     if status.failures == 0 {
         warning = std::mem::take(&mut status.error);
     }
-    if schedule.is_paused(ctx.txn) {
+    if ctx.txn.key_history()?.is_exposed() {
+        EXPOSED.clone_into(&mut status.error);
+    } else if schedule.is_paused(ctx.txn) {
         status.error = "paused, because a snapshot was restored: set the schedule again, or run `holdfast operator snapshot schedule resume`".to_owned();
     } else if ctx.txn.is_outbound_paused()? {
         crate::base::outbound::PAUSED.clone_into(&mut status.error);

@@ -30,6 +30,7 @@ pub(crate) struct Roster {
     pub(super) custody: Option<Custody>,
     /// The pending ceremonies, rekeys first.
     pub(super) open: Vec<Arc<Ceremony>>,
+    revived: Vec<String>,
     backup_obstacle: Option<&'static str>,
     pub(super) now_ms: u64,
     pub(super) calendar: Calendar,
@@ -40,6 +41,7 @@ impl Roster {
         Ok(Self {
             config: txn.trusted_seal_config()?,
             custody: Some(txn.custody()?),
+            revived: txn.revived_holders()?.unwrap_or_default(),
             // Ceremonies must work with a damaged schedule.
             backup_obstacle: schedule::obstacle_for_holders(txn)
                 .unwrap_or(Some("the snapshot schedules cannot be read")),
@@ -61,6 +63,7 @@ impl Roster {
             Err(_) if base.barrier.is_sealed() => Ok(Self {
                 config: crate::seal::recipients::initialized(base)?,
                 custody: None,
+                revived: Vec::new(),
                 open: Vec::new(),
                 backup_obstacle: None,
                 now_ms: 0,
@@ -191,6 +194,7 @@ impl Roster {
             "holders": holders(&self.config.active),
             "next": self.config.next.as_ref().map(holders),
             "proposed": null,
+            "revived": self.revived,
         });
         // A PGP key can expire during a rekey. That fails the rekey, and must not keep holders from cancelling it.
         if let Some(Ok(proposed)) = self

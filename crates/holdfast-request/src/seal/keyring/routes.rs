@@ -1,5 +1,7 @@
 //! `sys/rotate` and `sys/key-status`: the keyring, which encrypts all records.
 
+use crate::cluster::members::{ca_rotation::check_may_rotate, carried};
+use crate::cluster::snapshots::schedule;
 use crate::seal::keyring::{BATCH_KEY_KEPT_MS, Progress, Schedule};
 use holdfast_contract::{
     Call, Field, FieldKind, Guard, Method, Refusal, Reply, Route, SysContext, SysMethod,
@@ -48,6 +50,20 @@ pub(crate) static ROUTES: &[Route] = &[
     )
     .guard(Guard::Sudo),
     Route::new(
+        "rotate/audit-key",
+        "Rotates the audit key, which hashes audit records and signs transcripts, reports and snapshots.",
+        &[],
+        &[SysMethod::write(rotate_audit_key)],
+    )
+    .guard(Guard::Sudo),
+    Route::new(
+        "restore/revived-keys",
+        "Declares that the keys which a restore has made valid again were retired as a routine, and are not exposed.",
+        &[],
+        &[SysMethod::delete(accept_revived_keys)],
+    )
+    .guard(Guard::Sudo),
+    Route::new(
         "rotate/retired/root-keys",
         "Erases the root keys that rekeys and rotations retired. Partial restore from older snapshots then fails.",
         &[],
@@ -86,6 +102,21 @@ fn rotate(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
 fn rotate_root(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     ctx.txn.key_admin().rotate_root_key()?;
+    Ok(Reply::none())
+}
+
+fn rotate_audit_key(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
+    ctx.require_root_namespace()?;
+    check_may_rotate(ctx.txn)?;
+    let version = ctx.txn.key_admin().rotate_audit_key()?;
+    schedule::run_all(ctx.txn)?;
+    Ok(Reply::json(json!({ "version": version })))
+}
+
+fn accept_revived_keys(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
+    ctx.require_root_namespace()?;
+    carried::check(ctx.txn)?;
+    ctx.txn.key_admin().accept_revived_keys()?;
     Ok(Reply::none())
 }
 
@@ -173,6 +204,7 @@ fn status(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
         "records_unreadable": progress.unreadable,
         "started": time(progress.started_ms),
         "finished": time(progress.finished_ms),
+        "audit_key_version": ctx.txn.with_retired_audit_keys(|_| ())?.len() + 1,
         "retired_root_keys": ctx.txn.count_retired_root_keys()?,
         "retired_batch_keys_until": retired.map(|at_ms| rfc3339(ctx.txn.date(at_ms + BATCH_KEY_KEPT_MS))),
     })))
