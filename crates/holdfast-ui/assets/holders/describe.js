@@ -159,9 +159,10 @@ export const outcomeRow = (ended) => element("li", {},
   element("span", { className: `tag ${hasSucceeded(ended) ? "good" : "warn"}` }, ended.outcome));
 
 /** @param {Custody} custody */
-export function custodyList({ holders, recent, wanted, days, threshold, share_set, backup }) {
+export function custodyList({ holders, recent, wanted, days, threshold, share_set, backup, revived }) {
   const rows = holders.map((holder) => {
     if (recent === null) return holderRow(holder, "", "", "unknown");
+    if (revived?.includes(holder.name ?? "")) return holderRow(holder, "A restore has brought back removed keys.", "removed", "replace again");
     const last = holder.last_proof ? `${localTime(holder.last_proof)}, ${KEY_NAMES[holder.proved_with ?? ""] ?? holder.proved_with}` : "No proof yet";
     const keys = holder.keys.length > 1 ? holder.keys : [];
     const note = [last, ...keys.map((key) => `${KEY_NAMES[key.kind] ?? key.kind}: ${key.last_proof ? localTime(key.last_proof) : "never"}`)].join(" · ");

@@ -9,7 +9,7 @@ import { holderLine, recipient } from "./keys.js";
  * @typedef {{ share: number, name: string | null, fingerprint: string, keys: HolderKey[], last_proof: string | null,
  *   proved_with: string | null, recent: boolean, recovery_recent?: boolean }} Holder
  * @typedef {{ share_set: string, threshold: number, holders: Holder[], recent: number | null, wanted: number, days: number,
- *   next: Holder[] | null, proposed: Holder[] | null, backup?: { opens: boolean, obstacles: string[] } | null }} Custody
+ *   next: Holder[] | null, proposed: Holder[] | null, revived?: string[], backup?: { opens: boolean, obstacles: string[] } | null }} Custody
  * @typedef {{ kind: string, recipients?: string[], nodes?: number[], cause?: string, sealed_at?: string | null,
  *   [parameter: string]: unknown }} Ceremony
  * @typedef {{ ceremony: Ceremony, fingerprint: string, required: number, approvals?: number, waiting_for: string[],

@@ -115,6 +115,11 @@ fn show(session: &Session, list: &Json) -> Result<(), Failure> {
             session.out.records(&headings, &rows)?;
         }
     }
+    for name in elements(&list["revived"]) {
+        session.out.line(&format!(
+            "warning: a restore has brought back the removed keys of {name}; replace them again"
+        ))?;
+    }
     let (days, wanted, threshold) = (&list["days"], &list["wanted"], &list["threshold"]);
     session.out.line(&match &list["recent"] {
         Json::Null => "\nA sealed node cannot read the proofs.".to_owned(),

@@ -6,6 +6,7 @@ use super::{Leaked, parse_time};
 use crate::cmd::audit::checkpoints;
 use crate::failure::Failure;
 use crate::output::plain_text;
+use crate::response::{data_of, elements};
 use crate::session::Session;
 use clap::Args;
 use holdfast_audit::report_digest;
@@ -53,6 +54,11 @@ impl Report {
                 let hashed = session.call(request).await?;
                 let hash = hashed.data().map(|data| plain_text(&data["hash"]));
                 timeline.hashes.extend(hash);
+                timeline.hashes.extend(
+                    elements(&data_of(&hashed)["retired_hashes"])
+                        .iter()
+                        .map(plain_text),
+                );
             }
         }
         // Ask first: the files may grow while they are read.

@@ -11,6 +11,7 @@ pub(crate) mod recover;
 pub(crate) mod rekey;
 mod resume;
 mod rotate;
+mod rotate_ca;
 mod shamir;
 mod snapshot;
 pub(crate) mod unseal;
@@ -38,6 +39,7 @@ pub(crate) enum Operator {
     #[command(subcommand)]
     AutoUnseal(auto_unseal::AutoUnseal),
     Rotate(rotate::Rotate),
+    RotateCa(rotate_ca::RotateCa),
     Members(members::Members),
     Check(check::Check),
     StepDown(StepDown),
@@ -68,6 +70,7 @@ impl Operator {
             Self::Init(init) => init.run(session).await,
             Self::Unseal(unseal) => unseal.run(session).await,
             Self::Rotate(rotate) => rotate.run(session).await,
+            Self::RotateCa(rotate) => rotate.run(session).await,
             Self::GenerateRoot(generate) => generate.run(session).await,
             Self::Rekey(rekey) => rekey.run(session).await,
             Self::Seal { yes } => {

@@ -19,6 +19,9 @@ pub(crate) struct Rotate {
     /// Rotate the root key, which encrypts the keyring, instead.
     #[arg(long, conflicts_with = "status")]
     root_key: bool,
+    /// Rotate the audit key instead. It hashes audit records, and signs transcripts, reports and snapshots.
+    #[arg(long, conflicts_with_all = ["status", "root_key", "erase_retired"])]
+    audit_key: bool,
     /// Only show the keys in use and the progress of re-encryption.
     #[arg(long)]
     status: bool,
@@ -53,6 +56,17 @@ impl Rotate {
             };
             session.call(Request::delete(path)).await?;
             return session.out.done(done);
+        }
+        if self.audit_key {
+            let answer = data_of(
+                &session
+                    .call(Request::post("sys/rotate/audit-key", json!({})))
+                    .await?,
+            );
+            if session.out.is_json() {
+                return session.out.json(&answer);
+            }
+            return session.out.done(&format!("Rotated the audit key to version {}. The hashes in new audit records differ; `audit search` and `incident report` find both.\nRestoring an older snapshot now needs --force.\nNext: give the output of `holdfast incident key` to everybody who verifies transcripts or reports.", answer["version"]));
         }
         if self.root_key {
             let request = Request::post("sys/rotate/root", json!({}));
@@ -108,6 +122,11 @@ async fn show_status(session: &Session) -> Result<(), Failure> {
         .collect();
     session.out.table(&["Key", "Created", "Used for"], &rows)?;
     let count = |name: &str| data.get(name).and_then(Json::as_u64).unwrap_or(0);
+    if let version @ 2.. = count("audit_key_version") {
+        session
+            .out
+            .line(&format!("\nVersion of the audit key: {version}"))?;
+    }
     if let kept @ 1.. = count("retired_root_keys") {
         session.out.line(&format!(
             "\nRetired root keys, kept for partial restore: {kept}"

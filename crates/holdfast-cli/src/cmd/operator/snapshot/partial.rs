@@ -27,6 +27,7 @@ pub(super) struct PartialRestore<'a> {
     to: Option<String>,
     dry_run: bool,
     yes: bool,
+    force: bool,
 }
 
 impl<'a> PartialRestore<'a> {
@@ -36,6 +37,7 @@ impl<'a> PartialRestore<'a> {
         to: Option<&str>,
         dry_run: bool,
         yes: bool,
+        force: bool,
     ) -> Result<Self, Failure> {
         Ok(Self {
             session,
@@ -44,11 +46,12 @@ impl<'a> PartialRestore<'a> {
             to: to.map(|to| session.full_path(to)),
             dry_run,
             yes,
+            force,
         })
     }
 
     pub(super) async fn mount(self, mount: &str) -> Result<(), Failure> {
-        let mut snapshot = load(&self.root, self.file).await?;
+        let mut snapshot = load(&self.root, self.file, self.force).await?;
         let copied = self
             .copy(&self.session.full_path(mount), &mut snapshot)
             .await;
@@ -137,7 +140,7 @@ impl<'a> PartialRestore<'a> {
                 return Err(failure);
             }
             if is_unloaded {
-                match load(&self.root, self.file).await {
+                match load(&self.root, self.file, self.force).await {
                     Ok(id) => *snapshot = id,
                     Err(other) => failure = other,
                 }
@@ -153,7 +156,7 @@ impl<'a> PartialRestore<'a> {
 
     pub(super) async fn policy(self, name: &str) -> Result<(), Failure> {
         let (root, out) = (&self.root, self.session.out);
-        let snapshot = load(root, self.file).await?;
+        let snapshot = load(root, self.file, self.force).await?;
         let mut request = Request::get(POLICY)
             .query("read_snapshot_id", &snapshot)
             .query("policy", self.session.full_path(name));

@@ -30,13 +30,13 @@ When the other cluster is out of service, resume it with: holdfast operator resu
 /// A full restore pauses the snapshot schedules until `holdfast operator snapshot schedule resume`.
 /// Restoring another cluster's snapshot also pauses outbound work until `holdfast operator resume`.
 #[derive(Args)]
-#[command(group(ArgGroup::new("part").args(["path", "mount", "policy"]).conflicts_with_all(["force", "skip_preview"])))]
+#[command(group(ArgGroup::new("part").args(["path", "mount", "policy"]).conflicts_with("skip_preview")))]
 #[command(group(ArgGroup::new("named").args(["mount", "policy"])))]
 pub(crate) struct Restore {
     #[command(flatten)]
     source: Source,
-    /// Allow a snapshot from another cluster, or one that needs previous key shares. An
-    /// uninitialized cluster does not need this flag.
+    /// Allow a snapshot from another cluster, one that needs previous key shares, or one from before a
+    /// rotation of the CA or the audit key. An uninitialized cluster does not need this flag.
     #[arg(long)]
     force: bool,
     /// Skip the confirmation prompt.
@@ -54,7 +54,7 @@ pub(crate) struct Restore {
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     policy: Option<String>,
     /// Another path for the mount, or another name for the policy.
-    #[arg(long, value_name = "PATH", requires = "named", conflicts_with_all = ["path", "force", "skip_preview"], value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "PATH", requires = "named", conflicts_with_all = ["path", "skip_preview"], value_parser = NonEmptyStringValueParser::new())]
     to: Option<String>,
     /// Only show what would change.
     #[arg(long)]
@@ -91,10 +91,20 @@ async fn compare(
 impl Restore {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let (ref file, snapshot) = self.source.checked().await?;
-        let partial =
-            || PartialRestore::new(session, file, self.to.as_deref(), self.dry_run, self.yes);
+        let partial = || {
+            PartialRestore::new(
+                session,
+                file,
+                self.to.as_deref(),
+                self.dry_run,
+                self.yes,
+                self.force,
+            )
+        };
         match (&self.path, &self.mount, &self.policy) {
-            (Some(path), ..) => return secrets::restore(session, file, path, self.dry_run).await,
+            (Some(path), ..) => {
+                return secrets::restore(session, file, path, self.dry_run, self.force).await;
+            }
             (_, Some(mount), _) => return Box::pin(partial()?.mount(mount)).await,
             (.., Some(policy)) => return Box::pin(partial()?.policy(policy)).await,
             (None, None, None) if self.dry_run => {

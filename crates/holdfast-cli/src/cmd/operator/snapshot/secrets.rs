@@ -20,12 +20,13 @@ pub(super) async fn restore(
     file: &File,
     path: &str,
     dry_run: bool,
+    force: bool,
 ) -> Result<(), Failure> {
     let top = Location::find(session, path).await?;
     let mount = session
         .get(&format!("sys/internal/ui/mounts/{}", top.mount()))
         .await?;
-    let id = &load(session, file).await?;
+    let id = &load(session, file, force).await?;
     let restoring = Restoring {
         session,
         id,
@@ -40,8 +41,13 @@ pub(super) async fn restore(
 }
 
 /// Loads a snapshot into a node, and returns its ID.
-pub(super) async fn load(session: &Session, file: &File) -> Result<String, Failure> {
-    let loaded = super::upload(session, LOAD, file).await?;
+pub(super) async fn load(session: &Session, file: &File, force: bool) -> Result<String, Failure> {
+    let route = if force {
+        "sys/storage/raft/snapshot-load-force"
+    } else {
+        LOAD
+    };
+    let loaded = super::upload(session, route, file).await?;
     loaded["data"]["snapshot_id"]
         .as_str()
         .map(str::to_owned)
