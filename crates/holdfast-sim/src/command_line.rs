@@ -33,6 +33,9 @@ pub(crate) struct Args {
     /// After the other faults, step and correct the wall clocks of one, most or all nodes.
     #[arg(long)]
     pub(crate) clock_steps: bool,
+    /// After the other faults, rotate the cluster CA under crashes, partitions, seals and restores.
+    #[arg(long, conflicts_with_all = ["clock_steps", "read_leases", "measure"])]
+    pub(crate) ca_rotation: bool,
     /// Virtual seconds during which faults are injected; four times as many between distant regions [default: 20, or 8
     /// with read leases].
     #[arg(long, value_name = "SECONDS")]
@@ -62,6 +65,7 @@ impl Args {
     pub(crate) fn options(&self, needs_leases: bool) -> Options {
         let mut options = Options::new(self.read_leases || needs_leases);
         options.clock_steps = self.clock_steps;
+        options.ca_rotation = self.ca_rotation;
         if let Some(seconds) = self.trouble {
             options.fault_duration = Duration::from_secs(seconds);
         }

@@ -20,6 +20,7 @@
 
 mod accounts;
 mod backup;
+mod ca_rotation;
 mod can_stop;
 mod clock_steps;
 mod cluster;

@@ -25,6 +25,7 @@ pub(crate) fn activate(name: &str, args: &Args) -> Result<(&'static Mutant, Opti
         early_seal: name == "seal-keeps-key",
         excess_drift: name == "drift-beyond-bound",
         clock_steps: args.clock_steps || name.starts_with("time-"),
+        ca_rotation: args.ca_rotation || name.starts_with("ca-"),
         ..args.options(mutant.needs_leases)
     };
     Ok((mutant, options))

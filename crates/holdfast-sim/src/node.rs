@@ -260,6 +260,7 @@ pub(crate) async fn start(
         |barrier, info| {
             Core::with_kinds(barrier, info, &[&ACCOUNTS])
                 .with_backup_destination(setup.bucket.clone())
+                .with_ca_generator(crate::ca_rotation::authority)
         },
     )
     .await;

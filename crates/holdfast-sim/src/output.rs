@@ -64,6 +64,9 @@ fn step(step: Option<u64>) -> String {
 /// The command that replays a seed with the same options and seeded bug.
 pub(crate) fn replay(seed: u64, options: Options) -> String {
     let mut command = format!("cargo xtask sim --replay {seed}");
+    if options.ca_rotation {
+        command.push_str(" --ca-rotation");
+    }
     if options.clock_steps {
         command.push_str(" --clock-steps");
     }

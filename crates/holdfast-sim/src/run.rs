@@ -2,6 +2,7 @@
 
 use crate::accounts;
 use crate::backup;
+use crate::ca_rotation;
 use crate::can_stop;
 use crate::clock_steps;
 use crate::cluster::Cluster;
@@ -56,11 +57,13 @@ pub struct Options {
     pub excess_drift: bool,
     /// The run ends with steps of the wall clocks, instead of the checks `unsealing` and `can-stop`.
     pub clock_steps: bool,
+    /// The run ends with rotations of the cluster CA instead. An unfinished rekey would prevent them, so it has none.
+    pub ca_rotation: bool,
 }
 
 impl Options {
     const fn has_backup(self) -> bool {
-        !self.read_leases && !self.clock_steps
+        !self.read_leases && !self.clock_steps && !self.ca_rotation
     }
 
     /// The default options of runs with or without read leases. With them, faults follow each other faster, so a
@@ -75,6 +78,7 @@ impl Options {
             read_leases,
             excess_drift: false,
             clock_steps: false,
+            ca_rotation: false,
         }
     }
 }
@@ -310,6 +314,15 @@ async fn check_recovered(
     options: Options,
     log: &CommittedLog,
 ) -> Result<BTreeMap<&'static str, u64>, (&'static str, String)> {
+    if options.ca_rotation {
+        Box::pin(ca_rotation::check(cluster))
+            .await
+            .map_err(|what| (ca_rotation::CHECKER, what))?;
+        let counts = cluster.operator.counts();
+        return Ok(ca_rotation::KINDS
+            .map(|kind| (kind, counts.get(kind).copied().unwrap_or(0)))
+            .into());
+    }
     if options.clock_steps {
         Box::pin(clock_steps::check(cluster)).await?;
         let counts = cluster.operator.counts();
@@ -378,6 +391,7 @@ fn exercised(
         counts.extend([("backup-point", 0), ("backup-outage", 0)]);
     }
     counts.extend(cluster.operator.counts());
+    counts.retain(|_, count| *count > 0 || !options.ca_rotation);
     if options.clock_steps {
         counts.remove("retired-shares-check");
     }
@@ -446,7 +460,9 @@ async fn run_faults(cluster: &Cluster, faults: &mut Faults, rng: &Rng, options: 
     let geography = cluster.setup.layout.geography;
     tokio::spawn(operator::run(cluster.clone()));
     // Key ceremonies, restores and accounts make a run much longer, so few runs with read leases have them.
-    if !options.read_leases || geography == Geography::Near && rng.percent(25) {
+    if !options.ca_rotation
+        && (!options.read_leases || geography == Geography::Near && rng.percent(25))
+    {
         others.spawn(accounts::run(cluster.clone()));
     } else {
         cluster.operator.stop();

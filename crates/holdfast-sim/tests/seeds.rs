@@ -66,6 +66,18 @@ fn expiry_and_dates_survive_clock_steps() {
     }
 }
 
+#[test]
+fn rotations_of_the_ca_never_split_the_cluster() {
+    let options = Options {
+        fault_duration: Duration::ZERO,
+        ca_rotation: true,
+        ..Options::default()
+    };
+    let outcome = run(1, options);
+    assert!(outcome.passed(), "{:?}", outcome.first_failure());
+    assert!(outcome.exercised["ca-finished"] > 0);
+}
+
 /// Control: the loss caused by a disk that acknowledges unsynced writes must be detected.
 #[test]
 fn lost_writes_on_lying_disks_are_found() {

@@ -158,7 +158,7 @@ impl Operator {
     }
 
     /// Sends a request to a random node. Returns the content of the response, or why there is none.
-    async fn ask(&self, request: Request) -> Result<Json, String> {
+    pub(crate) async fn ask(&self, request: Request) -> Result<Json, String> {
         let node = self.rng.pick(&self.cluster.ids());
         match self.cluster.exchange(node.unwrap_or(1), request).await {
             Exchange::Answered(response) if response.is_ok() => Ok(response.data().clone()),
