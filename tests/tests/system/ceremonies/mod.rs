@@ -1,0 +1,11 @@
+//! Key ceremonies and key rotations on real clusters.
+#![expect(
+    clippy::unwrap_used,
+    reason = "helpers of tests fail the test that calls them"
+)]
+
+mod compromise;
+mod model;
+mod shares;
+mod terminal;
+mod webhook;
