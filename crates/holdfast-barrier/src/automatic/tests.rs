@@ -168,6 +168,17 @@ async fn manual_seal_holds_until_shares_unseal_one_node() {
     minutes(1).await;
     assert!(!restarted.is_sealed() && !nodes[1].is_sealed());
     assert!(!restarted.seal_status().unwrap().sealed_by_hand);
+
+    // The rotation's own commit must keep the seal lifted: no node stays unsealed to repair it.
+    let mut txn = restarted.begin_local().unwrap();
+    txn.key_admin().rotate_audit_key().unwrap();
+    restarted.commit(txn, SOON).await.unwrap();
+    nodes
+        .iter()
+        .chain([&restarted])
+        .for_each(|node| node.forget_keys());
+    minutes(1).await;
+    assert!(!restarted.is_sealed());
 }
 
 #[tokio::test(start_paused = true)]

@@ -351,3 +351,21 @@ async fn only_unsealed_nodes_exchange_questions() {
     cluster.restart(2).set_pipeline(Arc::downgrade(&echo));
     assert!(ask(1, 2).await.is_err() && ask(2, 1).await.is_err());
 }
+
+#[tokio::test]
+async fn share_reaches_only_the_nodes_that_it_covers() {
+    let cluster = Cluster::sealed(3).await;
+    let only = [NodeId(2)].into();
+    cluster
+        .node(1)
+        .submit_share_for(&cluster.shares[0], None, only)
+        .await
+        .unwrap();
+    // Node 2 must neither return it to node 3 nor send it on.
+    cluster.submit(3, 1).await;
+    cluster.submit(2, 2).await;
+    assert_eq!(
+        [1, 2, 3].map(|at| cluster.node(at).is_sealed()),
+        [true, false, true]
+    );
+}

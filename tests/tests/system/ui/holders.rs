@@ -7,7 +7,7 @@ use crate::snapshots;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures::future::join_all;
-use holdfast_tests::{Browser, CHROMEDRIVER, Cluster, are_installed, until};
+use holdfast_tests::{Browser, CHROMEDRIVER, Cluster, Http, are_installed, until};
 use serde_json::{Value as Json, json};
 use std::time::Duration;
 use tempfile::TempDir;
@@ -102,6 +102,18 @@ impl Phone {
             browser.tap(&format!("{card} input")).await;
         }
         self.expect(&format!("{card} .primary"), message).await;
+    }
+
+    async fn propose(&self, leaving: &str, joining: &Self) {
+        self.browser
+            .tap(&format!("#leaving [value={leaving}]"))
+            .await;
+        self.browser.fill("#joining", &joining.line).await;
+        self.browser
+            .wait_for("#replace", &joining.fingerprint)
+            .await;
+        self.browser.tap("#compared").await;
+        self.expect("#replace button", "counted").await;
     }
 
     /// The share that the holder never sees, decrypted with the recovery key.
@@ -249,11 +261,7 @@ async fn prove_custody(cluster: &Cluster, [alice, bob, carol]: [&Phone; 3]) {
 }
 
 async fn replace_carol(cluster: &Cluster, [alice, bob, dan]: [&Phone; 3]) {
-    alice.browser.tap("#leaving [value=Carol]").await;
-    alice.browser.fill("#joining", &dan.line).await;
-    alice.browser.wait_for("#replace", &dan.fingerprint).await;
-    alice.browser.tap("#compared").await;
-    alice.expect("#replace button", "counted").await;
+    alice.propose("Carol", dan).await;
     bob.browser.tap("#look-again").await;
     bob.approve("rekey", &dan.fingerprint, "created").await;
     assert!(!bob.browser.has("#handouts *, main i").await);
@@ -272,7 +280,7 @@ async fn generate_root(cluster: &Cluster, alice: &Phone, bob: &Phone) -> String 
     tokio::join!(alice.with_passkey(), bob.with_passkey());
     // Bob taps on a ceremony that has been replaced.
     bob.browser.run(BACKGROUND, json!([true])).await;
-    alice.expect("#ceremonies button.bad", "canceled").await;
+    root.delete(path).await.expect(204);
     alice.expect("#start-root", "counted").await;
     await_state(cluster, "/pending/0/required", json!(2)).await;
     bob.approve("generate-root", "one-time password", "changed")
@@ -306,6 +314,130 @@ async fn restore(cluster: &Cluster, token: &str, phones: [&Phone; 2]) -> Cluster
     }
     await_state(&new, "/sealed", json!(false)).await;
     new
+}
+
+#[tokio::test]
+async fn lost_phone_is_replaced_against_the_will_of_its_finder() {
+    if !are_installed(&[CHROMEDRIVER]) {
+        return;
+    }
+    let mut cluster = Cluster::uninitialized(1).await;
+    let enroll = async |name| {
+        Phone::enroll(
+            Browser::phone().await.with_authenticator(true).await,
+            link(&cluster, 1, "vault.localhost"),
+            name,
+        )
+        .await
+    };
+    let (alice, lost, carol) = tokio::join!(enroll("Alice"), enroll("Carol"), enroll("Carol"));
+    let bob = enroll("Bob").await;
+    cluster.leader().await;
+    let init = json!({ "holders": [alice.line, bob.line, lost.line], "secret_threshold": 2 });
+    cluster.keys.root_token = cluster.http(1).post("sys/init", init).await.body["root_token"]
+        .as_str()
+        .unwrap()
+        .to_owned();
+    for (phone, message) in [(&alice, "counted"), (&bob, "unsealed")] {
+        phone
+            .with_passkey()
+            .await
+            .approve("unseal", "have started", message)
+            .await;
+    }
+    let root = cluster.root(1);
+    for is_cancelled in [true, false] {
+        // The finder proposes something else first.
+        lost.with_passkey().await.propose("Carol", &lost).await;
+        alice.with_passkey().await.propose("Carol", &carol).await;
+        bob.with_passkey()
+            .await
+            .approve("rekey-1", "Proposed byAlice", "created")
+            .await;
+        alice
+            .with_passkey()
+            .await
+            .approve("verify-shares", "new keys", "counted")
+            .await;
+        if is_cancelled {
+            root.delete("sys/rekey/init").await.expect(204);
+            alice
+                .browser
+                .wait_for("#message.bad", "no key was revoked")
+                .await;
+            bob.browser
+                .wait_for("#outcomes", "cancelled by the operator root")
+                .await;
+        }
+    }
+    lost.with_passkey()
+        .await
+        .browser
+        .wait_for("#ceremonies", "This is your old key")
+        .await;
+    assert!(!lost.browser.has("#ceremonies button").await);
+    let share = json!({ "key": hex::encode(lost.share().await) });
+    for path in ["sys/rekey/init", "sys/rekey/verify"] {
+        let refusal = cluster
+            .http(1)
+            .send("DELETE", path, Some(share.clone()))
+            .await
+            .expect(400);
+        assert!(refusal.text.contains("only their own"));
+    }
+    finish_after_a_seal(&root, [&alice, &bob, &carol, &lost], &share).await;
+}
+
+async fn finish_after_a_seal(root: &Http, [alice, bob, carol, lost]: [&Phone; 4], share: &Json) {
+    root.post("sys/seal", json!({})).await.expect(204);
+    alice
+        .with_passkey()
+        .await
+        .approve("unseal", "An operator sealed", "counted")
+        .await;
+    alice.expect("#ceremonies button.bad", "withdrawn").await;
+    alice.approve("unseal", "0 of 2", "counted").await;
+    root.post("sys/unseal", json!({ "reset": true, "key": share["key"] }))
+        .await
+        .expect(200);
+    carol
+        .with_passkey()
+        .await
+        .approve("unseal", "✓ Alice", "unsealed")
+        .await;
+    for (phone, message) in [(&carol, "counted"), (&bob, "active")] {
+        phone
+            .with_passkey()
+            .await
+            .approve("verify-shares", "new keys", message)
+            .await;
+    }
+    carol
+        .browser
+        .wait_for("#message.good", "no longer work")
+        .await;
+    lost.browser.open(&lost.page).await;
+    lost.expect("#passkey", "no key holder").await;
+    root.post(
+        "sys/storage/raft/snapshot-auto/config/daily",
+        json!({ "interval": "24h" }),
+    )
+    .await
+    .expect(204);
+    for phone in [&alice, &carol] {
+        bob.browser
+            .wait_for("#custody .notice.warn", "recovery key")
+            .await;
+        phone.browser.lose_passkeys().await;
+        phone
+            .with_recovery_key(&phone.page)
+            .await
+            .browser
+            .wait_for("#you", "recovery key")
+            .await;
+        phone.expect("#prove", "recorded").await;
+    }
+    bob.browser.wait_for("#custody .notice.good", "Yes").await;
 }
 
 #[tokio::test]

@@ -22,6 +22,7 @@ mod restore_mount;
 mod restore_pause;
 mod restore_preview;
 mod retired_keys;
+mod rotations;
 pub(crate) mod snapshots;
 mod vault_answers;
 mod verdicts;
