@@ -190,6 +190,7 @@ impl KeyAdmin<'_> {
         }
         new.holders = holders.iter().map(|(holder, _)| holder.clone()).collect();
         *self.written_seal_config().ok_or_else(unwritten)?.1 = config.encode();
+        self.pass_on_revival(&config)?;
         self.change_custody(|custody| {
             let mut proofs: Vec<_> = custody
                 .shares

@@ -6,12 +6,15 @@
 
 use crate::key_admin::KeyAdmin;
 use crate::name::Name;
+use crate::seal::{SealConfig, ShareSeal};
 use crate::shares::SetId;
 use crate::stored::Stored;
+use crate::time::STAMP_AHEAD_MS_MAX;
 use crate::txn::{Txn, TxnError};
 use holdfast_machine::FormatGate;
 use holdfast_types::{Class, ClusterId, NamespaceId};
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A restore carries it into the restored state.
@@ -22,7 +25,9 @@ pub struct KeyHistory {
     revived_sets: Vec<SetId>,
     /// What was valid before restores revived anything, so that undoing them revives nothing.
     rightful_sets: Vec<SetId>,
-    rightful_holders: Vec<String>,
+    rightful_openers: Vec<String>,
+    /// The keys of holders, and the seals, that had been removed; see [`openers`].
+    revived_openers: Vec<String>,
     /// The CA must be rotated again.
     pub exposes_ca: bool,
     /// The audit key must be rotated again.
@@ -35,6 +40,26 @@ impl Stored for KeyHistory {
 
 fn record() -> Name {
     Name::new(NamespaceId::ROOT, Class::Config).with("key history")
+}
+
+/// Who opens the root key beside these sets: each key of a holder and each automatic seal, with a name for people.
+fn openers<'a>(
+    config: &SealConfig,
+    sets: impl Iterator<Item = &'a ShareSeal>,
+) -> BTreeMap<String, String> {
+    let keys = sets.flat_map(|set| &set.holders).flat_map(|holder| {
+        holder
+            .keys
+            .iter()
+            .map(|key| (key.recipient.clone(), holder.name.clone()))
+    });
+    let seals = config.automatic.iter().map(|seal| {
+        (
+            format!("seal {}", seal.name),
+            format!("the automatic seal {}", seal.name),
+        )
+    });
+    keys.chain(seals).collect()
 }
 
 impl KeyHistory {
@@ -57,23 +82,22 @@ impl Txn {
             .unwrap_or_default())
     }
 
-    /// While a revived share set is valid: the names of the holders whose keys had been removed.
+    /// While a revived share set is valid: the names of the holders and seals whose keys had been removed.
     ///
     /// # Errors
     /// When the state cannot be read.
     pub fn revived_holders(&mut self) -> Result<Option<Vec<String>>, TxnError> {
         let (history, config) = (self.key_history()?, self.trusted_seal_config()?);
-        let mut revived = config
+        let is_revived = config
             .seals()
-            .filter(|seal| history.revived_sets.contains(&seal.shares.set_id()))
-            .peekable();
-        Ok(revived.peek().is_some().then(|| {
-            revived
-                .flat_map(|seal| &seal.holders)
-                .filter(|one| !history.rightful_holders.contains(&one.fingerprint))
-                .map(|one| one.name.clone())
-                .collect()
-        }))
+            .any(|seal| history.revived_sets.contains(&seal.shares.set_id()));
+        let mut all = openers(&config, config.seals());
+        let names: BTreeSet<_> = history
+            .revived_openers
+            .iter()
+            .filter_map(|key| all.remove(key))
+            .collect();
+        Ok(is_revived.then(|| Vec::from_iter(names)))
     }
 
     /// What [`KeyAdmin::note_revived_keys`] needs after a restore.
@@ -84,39 +108,67 @@ impl Txn {
         let (mut history, config) = (self.key_history()?, self.trusted_seal_config()?);
         if self.revived_holders()?.is_none() {
             history.rightful_sets = config.seals().map(|seal| seal.shares.set_id()).collect();
-            history.rightful_holders = config
-                .seals()
-                .flat_map(|seal| &seal.holders)
-                .map(|one| one.fingerprint.clone())
-                .collect();
+            history.rightful_openers = openers(&config, config.seals()).into_keys().collect();
         }
         Ok((config.cluster, history))
     }
 }
 
 impl KeyAdmin<'_> {
-    /// Compares the restored keys with those before the restore.
+    /// Compares the restored keys with those before the restore. Returns whether they are of the same cluster.
     ///
     /// # Errors
     /// When the state cannot be read.
     pub fn note_revived_keys(
         &mut self,
         (cluster, mut history): (ClusterId, KeyHistory),
-    ) -> Result<(), TxnError> {
+    ) -> Result<bool, TxnError> {
         if cluster != self.keys.cluster {
-            return Ok(());
+            return Ok(false);
         }
         let (restored, config) = (self.key_history()?, self.trusted_seal_config()?);
         let is_exposed = restored.rotated_ms < history.rotated_ms || restored.is_exposed();
-        history.rotated_ms = history.rotated_ms.max(restored.rotated_ms);
+        // Any member can write the carried value.
+        history.rotated_ms = history
+            .rotated_ms
+            .min(self.stamp_ms().saturating_add(STAMP_AHEAD_MS_MAX))
+            .max(restored.rotated_ms);
+        history.revived_openers = openers(&config, config.seals())
+            .into_keys()
+            .filter(|key| !history.rightful_openers.contains(key))
+            .collect();
         history.revived_sets = config
             .seals()
             .map(|seal| seal.shares.set_id())
-            .filter(|set| is_exposed || !history.rightful_sets.contains(set))
+            .filter(|set| {
+                is_exposed
+                    || !history.revived_openers.is_empty()
+                    || !history.rightful_sets.contains(set)
+            })
             .collect();
         history.exposes_ca |= is_exposed;
         history.exposes_audit_key = is_exposed;
-        self.store(&record(), &history)
+        self.store(&record(), &history).map(|()| true)
+    }
+
+    /// A rekey repairs nothing if a revived key or seal gets the new root key too. `config` has its new set.
+    pub(crate) fn pass_on_revival(&mut self, config: &SealConfig) -> Result<(), TxnError> {
+        let Some(next) = &config.next else {
+            return Ok(());
+        };
+        let (mut history, new) = (self.key_history()?, openers(config, config.next.iter()));
+        if history
+            .revived_openers
+            .iter()
+            .any(|key| new.contains_key(key))
+            && history
+                .revived_sets
+                .contains(&config.active.shares.set_id())
+        {
+            history.revived_sets = vec![config.active.shares.set_id(), next.shares.set_id()];
+            self.store(&record(), &history)?;
+        }
+        Ok(())
     }
 
     /// Notes that a new CA or audit key is created. Returns whether no revived shares open it.

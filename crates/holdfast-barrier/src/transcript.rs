@@ -119,6 +119,8 @@ impl Transcripts {
             WITHOUT_QUORUM
                 .iter()
                 .find(|start| one.ceremony.starts_with(**start))
+                // A holder's cancellations must not displace those of operators.
+                .map(|start| (start, one.participants.is_empty()))
         };
         let own = class(&transcript);
         let bytes_max = own.map_or(KEPT_BYTES_MAX, |_| KEPT_BYTES_MAX / 4);

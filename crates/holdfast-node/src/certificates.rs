@@ -167,6 +167,13 @@ impl Renewal {
         names.filter(|name| !present.contains(name)).collect()
     }
 
+    /// Whether the cluster would issue certificates that this node refuses.
+    pub(crate) fn distrusts_stored_ca(&self) -> bool {
+        self.core
+            .issuing_ca()
+            .is_ok_and(|ca| !self.identity.trusts(&ca))
+    }
+
     fn wanted_names(&self, tls_names: &[String]) -> Vec<String> {
         let member = self.config.member();
         let address = member.and_then(|member| member.api_addr.parse::<NodeAddress>().ok());
@@ -261,7 +268,7 @@ pub(crate) struct TrustFiles<'a> {
 
 impl TrustFiles<'_> {
     fn lifetime(&self) -> Result<Duration, &'static str> {
-        self.renewal.config.certificate_lifetime().ok_or("it does not renew its own certificate; set peer.certificate_lifetime, or see \"Rotating your own CA\" in docs/operations/tls.md")
+        self.renewal.config.certificate_lifetime().ok_or("it does not renew its own certificate; roll back, and see \"Rotating your own CA\" in docs/operations/tls.md")
     }
 }
 

@@ -88,7 +88,9 @@ pub enum SetupError {
     #[error("--token: not an invitation; `holdfast cluster invite` creates one")]
     Token,
     /// The cluster at the address is another one, or somebody pretends to be it.
-    #[error("the server at {0} does not belong to the cluster that the invitation is for")]
+    #[error(
+        "the server at {0} does not belong to the cluster that the invitation is for, or its CA was rotated since"
+    )]
     OtherCluster(String),
     /// The cluster does not accept the invitation.
     #[error(

@@ -76,6 +76,7 @@ impl Upkeep {
             let names = &report.applied.tls_names;
             results.extend(self.renewal.round(names, self.consensus.clock_agrees()));
             results.push(self.follow_ca(names).await);
+            report.distrusts_stored_ca = self.renewal.distrusts_stored_ca();
             report.missing_tls_names = self.renewal.missing_names(names);
             report.configuration_error = report
                 .configuration_error
@@ -164,7 +165,12 @@ impl Upkeep {
         Ok(Authority {
             cluster: self.config.cluster.name.clone(),
             timing: timing_name(self.config.cluster.timing).to_owned(),
-            cert_pem: read(&self.config.peer.ca_file)?.to_string(),
+            // The others in the file are being retired, and must not be published with it.
+            cert_pem: read(&self.config.peer.ca_file)?
+                .split_inclusive("-----END CERTIFICATE-----")
+                .take(1)
+                .chain(["\n"])
+                .collect(),
             key_pem: read(key_file)?.to_string(),
         })
     }

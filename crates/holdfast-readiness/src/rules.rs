@@ -35,7 +35,7 @@ pub(crate) fn key_shares(facts: &Facts, checked: &mut Checked) -> Fact<()> {
             Weight::Advice,
             "Two sets of key shares are valid",
             "until the rekey is finished, the previous shares still open the cluster and its new snapshots",
-            "holdfast operator rekey --verify, with each new share",
+            "holdfast operator rekey --verify, with each new share or with --key",
         );
     }
     Ok(())
@@ -342,7 +342,7 @@ pub(crate) fn policies(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     Ok(())
 }
 
-fn retired_keys(status: &RecoveryStatus, checked: &mut Checked) {
+fn retired_keys(facts: &Facts, status: &RecoveryStatus, checked: &mut Checked) {
     const ROUTINE: &str =
         "if the keys were retired only as a routine: holdfast delete sys/restore/revived-keys";
     if let Some(names) = &status.revived_holders {
@@ -353,14 +353,14 @@ fn retired_keys(status: &RecoveryStatus, checked: &mut Checked) {
             ),
             names => (
                 Weight::Serious,
-                format!("A restore has brought back removed keys of these key holders: {names}"),
+                format!("A restore has brought back removed key holders or seals: {names}"),
             ),
         };
         checked.add(
             weight,
             what,
             "they open the cluster and its new backups",
-            format!("repeat the rekey: holdfast operator rekey; {ROUTINE}"),
+            format!("remove those seals, and then rekey without those keys (holdfast operator rekey); {ROUTINE}"),
         );
     }
     for (is_exposed, key, command) in [
@@ -379,7 +379,15 @@ fn retired_keys(status: &RecoveryStatus, checked: &mut Checked) {
             );
         }
     }
-    if status.ca_rotation_unfinished == Some(true) {
+    let is_member = |id: &u64| {
+        facts
+            .members
+            .as_ref()
+            .map_or(true, |all| all.iter().any(|one| one.node_id == *id))
+    };
+    if status.ca_rotation_unfinished == Some(true)
+        || status.ca_unconfirmed_nodes.iter().flatten().any(is_member)
+    {
         checked.add(
             Weight::Serious,
             "A rotation of the cluster CA is unfinished",
@@ -399,7 +407,7 @@ pub(crate) fn recovery(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     else {
         return Ok(());
     };
-    retired_keys(status, checked);
+    retired_keys(facts, status, checked);
     if status.repairing {
         checked.skip_harmless("the leader has not yet examined the last restore or quorum recovery; check again in a minute");
     }

@@ -58,7 +58,7 @@ pub(crate) fn automatic_seals(facts: &Facts, checked: &mut Checked) -> Fact<()> 
             };
             let fix = match seal.state {
                 AutoSealState::NotAdded => format!(
-                    "holdfast operator auto-unseal add {}, with --addr of this node",
+                    "holdfast operator auto-unseal add {}, with --addr of this node; if it was removed on purpose, delete its [[seal]] section instead",
                     seal.name
                 ),
                 _ => "holdfast operator auto-unseal list".to_owned(),
@@ -129,6 +129,14 @@ pub(crate) fn certificates(facts: &Facts, checked: &mut Checked) -> Fact<()> {
             own.ca_certificate_expires.as_ref(),
         ) {
             ca_days.push(-facts.age_s(expires)? / DAY_S);
+        }
+        if own.distrusts_stored_ca == Some(true) {
+            checked.add(
+                Weight::Advice,
+                format!("Node {id} does not trust the CA whose key the cluster has"),
+                "it refuses invited nodes, and certificates cannot be renewed",
+                "name the key of the present CA in peer.ca_key_file of one node, and restart it",
+            );
         }
         let peer = checked.reported(
             id,

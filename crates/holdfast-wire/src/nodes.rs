@@ -78,6 +78,7 @@ pub struct AnsweringNode {
     pub configuration_error: Option<String>,
     pub pending_restart: Option<Vec<String>>,
     pub pending_reload: Option<bool>,
+    pub distrusts_stored_ca: Option<bool>,
     /// Why the last message to the key holders' webhook failed.
     pub holder_webhook_error: Option<String>,
     /// The accessors of the devices that do not store or deliver this node's records.

@@ -97,7 +97,7 @@ impl RestorePreview {
             (!would_do && !partial.is_empty(), format!("A partial restore brings these back, without an outage ({online}): {partial}")),
             (!only_full.is_empty(), format!("Only a full restore brings back the earlier state of: {only_full}")),
             (self.shares_changed, "The snapshot needs the key shares from before a rekey, not the present ones. The restore needs --force.".to_owned()),
-            (self.shares_changed, "Holders who were removed since are holders again afterwards, so rekey then. If the snapshot's holders cannot unseal, the way back is to restore the before-restore file into a new cluster.".to_owned()),
+            (self.shares_changed, "Holders and automatic seals that were removed since come back, so remove them again. If the snapshot's holders cannot unseal, the way back is to restore the before-restore file into a new cluster.".to_owned()),
             (self.predates_rotation == Some(true), "The snapshot is from before a rotation of the CA or the audit key, so a thief of the retired keys could have written it. The restore needs --force, and backups stay paused until those keys are replaced again.".to_owned()),
             (!self.opens_old_state, "The root key has changed since the snapshot, so the restored cluster cannot take discarded mounts from its before-restore file.".to_owned()),
         ];
@@ -276,11 +276,13 @@ pub struct RecoveryStatus {
     pub paused_mounts: Vec<String>,
     /// In seconds; `None` until an operator of an upgraded cluster has set it.
     pub deleted_mount_retention: Option<u64>,
-    /// Set while retired shares are valid again: the holders who had been removed.
+    /// Set while retired shares are valid again: the holders and automatic seals that had been removed.
     pub revived_holders: Option<Vec<String>>,
     /// Whether a restore has undone the rotation of each key.
     pub exposed_ca: Option<bool>,
     pub exposed_audit_key: Option<bool>,
     /// Whether nodes trust two CAs.
     pub ca_rotation_unfinished: Option<bool>,
+    /// Present or former members that may still do so.
+    pub ca_unconfirmed_nodes: Option<Vec<u64>>,
 }

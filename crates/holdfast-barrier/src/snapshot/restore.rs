@@ -71,6 +71,11 @@ pub enum RestoreError {
         /// The format of this cluster.
         cluster: u32,
     },
+    /// The state is unchanged.
+    #[error(
+        "the snapshot is from an early release or a sealed node, so its restore would lose the rotated keys of this cluster; restore it into a new cluster"
+    )]
+    LosesRotation,
     /// Another snapshot is being restored, and its records are partly written.
     #[error("another snapshot was not restored completely; restore that one again first")]
     Other,
@@ -352,6 +357,8 @@ impl Barrier {
         if let Some(wrapped) = carried::wrap(&snapshot.header, &data, entropy) {
             writes.push(put(SystemKey::Carried, 0, wrapped));
             asserts.extend(txn.read_set(|_| true));
+        } else if txn.key_history().map_err(not_carried)?.rotated_ms > 0 {
+            return Err(RestoreError::LosesRotation);
         } else {
             tracing::warn!(
                 "snapshot has no key for carried data; member records are not carried over"

@@ -51,6 +51,8 @@ pub struct SettingsReport {
     pub pending_restart: Vec<String>,
     /// Whether the file has changes that wait for SIGHUP.
     pub pending_reload: bool,
+    /// Whether its `ca.pem` lacks the CA whose key the cluster has.
+    pub distrusts_stored_ca: bool,
     /// The key holders' address in the node's copy of the cluster settings.
     pub holder_address: Option<String>,
 }
@@ -147,6 +149,7 @@ impl OwnState {
             configuration_error: report.configuration_error,
             pending_restart: Some(report.pending_restart),
             pending_reload: Some(report.pending_reload),
+            distrusts_stored_ca: Some(report.distrusts_stored_ca),
             holder_webhook_error,
             failing_audit_devices: Some(failing.map(|device| device.accessor).collect()),
         };

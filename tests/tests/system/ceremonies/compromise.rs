@@ -149,6 +149,35 @@ async fn what_a_thief_kept_is_useless_after_the_runbook() {
     })
     .await;
     add_member(&parent, &keys, [&one, &two, &three]).await;
+    revive_the_seal(operator, &keys.share).await;
+}
+
+/// A rekey does not end the exposure after a restore while the stolen seal gets its root key.
+async fn revive_the_seal(mut operator: Terminal, share: &str) {
+    operator
+        .run("operator snapshot restore stolen.snap --force --yes")
+        .await;
+    operator.run(&format!("operator unseal {share}")).await;
+    let token = operator
+        .insist(&format!("operator generate-root {share}"))
+        .await;
+    token
+        .trim()
+        .trim_start_matches("Root token: ")
+        .clone_into(&mut operator.token);
+    operator.insist("operator rotate-ca status").await;
+    let made = operator
+        .json(&format!("operator rekey --shares 1 --threshold 1 {share}"))
+        .await;
+    operator
+        .run(&format!(
+            "operator rekey --verify {}",
+            made["keys"][0].as_str().unwrap()
+        ))
+        .await;
+    operator
+        .fails("operator check", "seals: the automatic seal stolen-seal")
+        .await;
 }
 
 /// A node that joins later has nothing to confirm.

@@ -3,7 +3,7 @@
 use super::{carried, restored_ca};
 use crate::base::Base;
 use crate::cluster::own_state::OwnState;
-use holdfast_barrier::{BeginError, Name, Stored, Txn, TxnError};
+use holdfast_barrier::{BeginError, FormatGate, Name, Stored, Txn, TxnError};
 use holdfast_contract::{Refusal, mounts};
 use holdfast_transport::{AuthorityError, CertificateRequest, ClusterAuthority};
 use holdfast_types::{Class, NamespaceId, NodeId};
@@ -93,11 +93,21 @@ pub(crate) async fn store_authority(
     authority.open()?;
     let discard = own_state.discards_restored_ca();
     base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
-        if load(txn)?.is_some_and(|known| known.cert_pem == authority.cert_pem) {
+        if load(txn)?
+            .is_some_and(|known| ClusterAuthority::is_among(&known.cert_pem, &authority.cert_pem))
+        {
             return Ok(());
         }
         super::ca_rotation::check_idle(txn)?;
-        restored_ca::cross_sign(txn, authority, discard)?;
+        let is_rotation =
+            !restored_ca::cross_sign(txn, authority, discard)? && find(txn)?.is_some();
+        if is_rotation
+            && txn.supports(FormatGate::TRUST_ROTATION)?
+            && txn.key_admin().note_rotation()?
+        {
+            txn.key_admin()
+                .change_key_history(|history| history.exposes_ca = false)?;
+        }
         Ok(replace(txn, Some(authority))?)
     })
     .await

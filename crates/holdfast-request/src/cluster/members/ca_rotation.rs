@@ -26,6 +26,8 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+const UNCONFIRMED: &str = "it has not confirmed yet";
+
 /// There is no `Debug`: it contains a private key.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct CaRotation {
@@ -36,10 +38,8 @@ pub(crate) struct CaRotation {
     pub(super) other: Option<Authority>,
     /// The cross-certificates that follow the certificates of `other`.
     other_chain: Vec<String>,
-    /// What members have reported in this step: empty when they are done, and otherwise their error.
+    /// For each member in this step: empty when it is done, and otherwise why it is not.
     pub(super) reports: BTreeMap<u64, String>,
-    /// Members with a higher ID have joined after this step.
-    highest_member: u64,
     is_cross_signed: bool,
     /// No revived shares open the new key.
     ends_exposure: bool,
@@ -98,23 +98,48 @@ impl CaRotation {
         self.store(txn)
     }
 
-    pub(super) const fn is_active(&self) -> bool {
+    /// If nothing could be carried, as when the `before-restore` file completes an interrupted restore: continues the
+    /// restored rotation if it is between two CAs that this node trusts.
+    pub(super) fn resume_restored(
+        txn: &mut Txn,
+        is_trusted: impl Fn(&Authority) -> bool,
+    ) -> Result<(), TxnError> {
+        if let Some(stored) = txn.load::<Self>(&name())?
+            && stored.is_active()
+            && stored.after_restore != txn.restore_id()
+            && stored.other.as_ref().is_some_and(&is_trusted)
+            && authority::find(txn)?.as_deref().is_some_and(&is_trusted)
+        {
+            Self {
+                reports: BTreeMap::new(),
+                ..Arc::unwrap_or_clone(stored)
+            }
+            .put_back(txn)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) const fn is_active(&self) -> bool {
         matches!(
             self.phase,
             CaPhase::Prepared | CaPhase::Switched | CaPhase::RollingBack
         )
     }
 
-    pub(crate) fn is_unfinished(&self) -> bool {
-        self.is_active() || self.reports.values().any(|error| !error.is_empty())
+    /// Some may have been removed since.
+    pub(crate) fn unconfirmed(&self) -> Vec<u64> {
+        self.reports
+            .keys()
+            .copied()
+            .filter(|id| self.waits_for(*id))
+            .collect()
     }
 
+    /// A node that joins after the last step has only the surviving CA.
     pub(super) fn waits_for(&self, node: u64) -> bool {
-        (self.is_active() || node <= self.highest_member)
-            && self
-                .reports
-                .get(&node)
-                .is_none_or(|error| !error.is_empty())
+        self.reports
+            .get(&node)
+            .map_or(self.is_active(), |why| !why.is_empty())
     }
 
     fn waiting(&self, status: &ReplicaStatus) -> BTreeMap<u64, String> {
@@ -132,7 +157,7 @@ impl CaRotation {
                 } else {
                     self.reports
                         .get(&one.id.0)
-                        .map_or("it is updating its files", String::as_str)
+                        .map_or(UNCONFIRMED, String::as_str)
                 };
                 (one.id.0, why.to_owned())
             })
@@ -248,17 +273,18 @@ impl CaRotation {
     }
 
     fn enter(&mut self, phase: CaPhase, status: &ReplicaStatus) {
-        let members: Vec<u64> = status.members.iter().map(|one| one.id.0).collect();
-        self.reports
-            .retain(|id, _| phase == self.phase && members.contains(id));
         if phase != self.phase {
             (self.phase, self.step) = (phase, self.step + 1);
-            self.highest_member = members.into_iter().max().unwrap_or_default();
+            self.reports = status
+                .members
+                .iter()
+                .map(|one| (one.id.0, UNCONFIRMED.to_owned()))
+                .collect();
         }
         if !self.is_active()
             && let Some(retired) = &mut self.other
         {
-            retired.key_pem.clear();
+            retired.key_pem = String::new();
         }
     }
 }

@@ -25,7 +25,7 @@ struct Carried {
 
 /// Precedes [`CarriedKeys`]. No comparison begins so.
 const KEYS_FOLLOW: [u8; 10] = [0xff; 10];
-type CarriedKeys = (CaRotation, (ClusterId, KeyHistory));
+type CarriedKeys = (CaRotation, Vec<String>, (ClusterId, KeyHistory));
 
 /// Collects it, see [`holdfast_barrier::Barrier::carry`].
 pub(crate) fn collect(txn: &mut Txn) -> Result<Zeroizing<Vec<u8>>, TxnError> {
@@ -38,7 +38,11 @@ pub(crate) fn collect(txn: &mut Txn) -> Result<Zeroizing<Vec<u8>>, TxnError> {
         postcard::to_allocvec(&carried).expect("plain data that postcard can encode"),
     );
     if txn.supports(FormatGate::TRUST_ROTATION)? {
-        let keys: CarriedKeys = (CaRotation::load(txn)?, txn.keys_before_restore()?);
+        let keys: CarriedKeys = (
+            CaRotation::load(txn)?,
+            restored_ca::stored_chain(txn)?,
+            txn.keys_before_restore()?,
+        );
         bytes.extend(
             postcard::to_allocvec(&(KEYS_FOLLOW, keys))
                 .expect("plain data that postcard can encode"),
@@ -68,30 +72,44 @@ pub(crate) async fn restore_members(
     let carried = taken
         .as_ref()
         .and_then(|bytes| postcard::take_from_bytes::<Carried>(bytes).ok());
-    if let Some((carried, mut comparison)) = carried {
-        if let Some(Ok(((rotation, keys), rest))) = comparison
+    let is_trusted = |ca: &Authority| ClusterAuthority::is_among(&ca.cert_pem, trusted_pem);
+    if let Some((carried, rest)) = carried {
+        let keys = rest
             .strip_prefix(&KEYS_FOLLOW)
-            .map(postcard::take_from_bytes::<CarriedKeys>)
-        {
-            comparison = rest;
-            txn.key_admin().note_revived_keys(keys)?;
-            // Nodes would trust the rotation's CA, so its writer must have had the key of a trusted one.
-            if carried.authority.as_ref().is_some_and(|ca| {
-                ClusterAuthority::is_among(&ca.cert_pem, trusted_pem) && ca.open().is_ok()
-            }) {
-                rotation.put_back(&mut txn)?;
-            }
-        }
+            .and_then(|rest| postcard::take_from_bytes::<CarriedKeys>(rest).ok());
+        let comparison = keys.as_ref().map_or(rest, |(_, rest)| rest);
+        // Nodes would trust the rotation's CA, so its writer must have had the key of a trusted one.
+        let is_genuine = carried
+            .authority
+            .as_ref()
+            .is_some_and(|ca| is_trusted(ca) && ca.open().is_ok());
         CarriedComparison::store(&mut txn, comparison)?;
         invitations::continue_at(&mut txn, carried.next_id)?;
         plans::store(&mut txn, &carried.plans)?;
         let restored = authority::find(&mut txn)?.map(|known| (*known).clone());
         let mut known = carried.authority.into_iter().chain(restored);
-        let trusted = known.find(|known| ClusterAuthority::is_among(&known.cert_pem, trusted_pem));
+        let trusted = known.find(is_trusted);
         if let Some(own) = &trusted {
             restored_ca::cross_sign(&mut txn, own, own_state.discards_restored_ca())?;
         }
         authority::replace(&mut txn, trusted.as_ref())?;
+        // A rotation since the last restore shows that the row is a replay.
+        if let Some(((rotation, mut chain, keys), _)) = keys
+            && CaRotation::load(&mut txn)?.step == 0
+        {
+            let is_own = txn.key_admin().note_revived_keys(keys)?;
+            txn.key_admin()
+                .change_key_history(|history| history.exposes_ca &= trusted.is_some())?;
+            if is_genuine && rotation.step > 0 {
+                rotation.put_back(&mut txn)?;
+                // The same clients as before must verify the nodes, whichever CA the snapshot had.
+                if is_own {
+                    restored_ca::swap_chain(&mut txn, &mut chain)?;
+                }
+            }
+        }
+    } else if taken.is_none() {
+        CaRotation::resume_restored(&mut txn, is_trusted)?;
     }
     match base.barrier.commit(txn, DEADLINE).await {
         // Another node has done it.

@@ -34,13 +34,13 @@ fn name() -> Name {
 }
 
 /// Called before `own` replaces the stored authority, which cross-signs it if a restore brought it. If an operator replaces
-/// the CA instead, clients are meant to stop trusting the earlier ones.
-pub(super) fn cross_sign(txn: &mut Txn, own: &Authority, discard: bool) -> Result<(), Refusal> {
+/// the CA instead, clients are meant to stop trusting the earlier ones. Returns whether it was a restore.
+pub(super) fn cross_sign(txn: &mut Txn, own: &Authority, discard: bool) -> Result<bool, Refusal> {
     let stored = txn.load::<CrossCertificates>(&name())?;
     let considered_ms = stored.as_ref().map_or(0, |stored| stored.considered_ms);
     let is_restored = txn.was_restored_since(considered_ms);
     if !is_restored && stored.is_none() {
-        return Ok(());
+        return Ok(false);
     }
     let mut chain = Vec::new();
     if is_restored
@@ -63,7 +63,8 @@ pub(super) fn cross_sign(txn: &mut Txn, own: &Authority, discard: bool) -> Resul
         chain,
         considered_ms: txn.now_ms() + 1,
     };
-    Ok(txn.store(&name(), &record)?)
+    txn.store(&name(), &record)?;
+    Ok(is_restored)
 }
 
 /// The cross-certificates for the CA that a rotation creates; none if the present one cannot sign it.
@@ -76,22 +77,16 @@ pub(super) fn chain_of_successor(
         Err(AuthorityError::CrossSign) => return Ok(Vec::new()),
         signed => signed.map_err(authority::refused)?,
     };
-    let stored = txn.load::<CrossCertificates>(&name())?;
-    let earlier = stored.iter().flat_map(|stored| stored.chain.clone());
     Ok(std::iter::once(signed)
-        .chain(earlier)
+        .chain(stored_chain(txn)?)
         .take(PREDECESSORS_MAX)
         .collect())
 }
 
 /// Exchanges the stored cross-certificates for others.
 pub(super) fn swap_chain(txn: &mut Txn, other: &mut Vec<String>) -> Result<(), TxnError> {
-    let stored = txn.load::<CrossCertificates>(&name())?;
     let record = CrossCertificates {
-        chain: std::mem::replace(
-            other,
-            stored.map_or_else(Vec::new, |stored| stored.chain.clone()),
-        ),
+        chain: std::mem::replace(other, stored_chain(txn)?),
         considered_ms: txn.now_ms() + 1,
     };
     txn.store(&name(), &record)
@@ -105,8 +100,13 @@ fn sign(restored: &Authority, own: &Authority) -> Result<String, Refusal> {
 /// The certificates that follow a node's own, in PEM. Empty unless the CA has replaced another.
 pub(super) fn chain(txn: &mut Txn) -> Result<String, Refusal> {
     carried::check(txn)?;
-    let stored = txn.load::<CrossCertificates>(&name())?;
-    Ok(stored.map_or_else(String::new, |stored| stored.chain.concat()))
+    Ok(stored_chain(txn)?.concat())
+}
+
+pub(super) fn stored_chain(txn: &mut Txn) -> Result<Vec<String>, TxnError> {
+    Ok(txn
+        .load::<CrossCertificates>(&name())?
+        .map_or_else(Vec::new, |stored| stored.chain.clone()))
 }
 
 /// [`chain`] in the local state, also without a leader.

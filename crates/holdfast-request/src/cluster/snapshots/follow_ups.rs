@@ -156,12 +156,13 @@ fn is_repairing(txn: &mut Txn) -> Result<bool, TxnError> {
 fn read(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let list = FollowUps::load(ctx.txn)?;
-    let history = ctx.txn.key_history()?;
+    let (history, rotation) = (ctx.txn.key_history()?, CaRotation::load(ctx.txn)?);
     Ok(Reply::json(json!(RecoveryStatus {
         revived_holders: ctx.txn.revived_holders()?,
         exposed_ca: Some(history.exposes_ca),
         exposed_audit_key: Some(history.exposes_audit_key),
-        ca_rotation_unfinished: Some(CaRotation::load(ctx.txn)?.is_unfinished()),
+        ca_rotation_unfinished: Some(rotation.is_active()),
+        ca_unconfirmed_nodes: Some(rotation.unconfirmed()),
         repairing: is_repairing(ctx.txn)?,
         lost_after: list
             .losses

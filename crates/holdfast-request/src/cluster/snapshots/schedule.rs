@@ -321,9 +321,14 @@ impl Status {
         })
     }
 
-    /// When the next snapshot is due: at once after a rekey, unless it waits to repeat a failure.
+    /// When the next snapshot is due: at once after a rekey or a rotation, unless it waits to repeat a failure.
     pub(super) fn due_ms(&self, txn: &mut Txn) -> Result<u64, TxnError> {
-        if self.failures == 0 && self.predates_rekey(txn)? {
+        let rotated_ms = txn.key_history()?.rotated_ms.min(txn.now_ms());
+        let predates_rotation = self
+            .saved
+            .as_ref()
+            .is_some_and(|saved| saved.time_ms < rotated_ms);
+        if self.failures == 0 && (predates_rotation || self.predates_rekey(txn)?) {
             return Ok(self.next_ms.min(txn.now_ms()));
         }
         Ok(self.next_ms)

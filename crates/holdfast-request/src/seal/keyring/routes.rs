@@ -1,7 +1,6 @@
 //! `sys/rotate` and `sys/key-status`: the keyring, which encrypts all records.
 
 use crate::cluster::members::{ca_rotation::check_may_rotate, carried};
-use crate::cluster::snapshots::schedule;
 use crate::seal::keyring::{BATCH_KEY_KEPT_MS, Progress, Schedule};
 use holdfast_contract::{
     Call, Field, FieldKind, Guard, Method, Refusal, Reply, Route, SysContext, SysMethod,
@@ -109,7 +108,6 @@ fn rotate_audit_key(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal
     ctx.require_root_namespace()?;
     check_may_rotate(ctx.txn)?;
     let version = ctx.txn.key_admin().rotate_audit_key()?;
-    schedule::run_all(ctx.txn)?;
     Ok(Reply::json(json!({ "version": version })))
 }
 
@@ -129,6 +127,13 @@ fn erase_root_keys(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal>
 fn erase_batch_keys(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     ctx.txn.key_admin().erase_retired_batch_keys(u64::MAX)?;
+    if ctx.txn.trusted_seal_config()?.next.is_some() {
+        let text = "the last rekey is unfinished, so the batch tokens from before it still work; repeat this when all new shares are verified";
+        if !ctx.txn.has_writes() {
+            return Err(Refusal::Invalid(text.to_owned()));
+        }
+        return Ok(Reply::none().warn(text));
+    }
     Ok(Reply::none())
 }
 

@@ -36,11 +36,15 @@ async fn rotate_both(node: &Node, token: &str) {
 
 /// Returns a new root token.
 async fn restore_by_force(node: &Node, token: &str, file: &[u8], share: &str) -> String {
-    let ca = node.0.issuing_ca().unwrap();
+    let (ca, chain) = (
+        node.0.issuing_ca().unwrap(),
+        node.0.cross_certificates().unwrap(),
+    );
     expect_ok(restore(node, token, "10.0.0.1", file, true).await);
     node.post("", "sys/unseal", json!({ "key": share })).await;
     node.0.restore_members(&ca).await.unwrap();
     assert_eq!(node.0.issuing_ca().unwrap(), ca);
+    assert_eq!(node.0.cross_certificates().unwrap(), chain);
     let made = node
         .post("", "sys/generate-root/attempt", json!({ "key": share }))
         .await

@@ -340,3 +340,19 @@ async fn message_is_refused_after_removal_during_the_check() {
     one.close().await;
     assert_eq!(handler.handled.load(Ordering::SeqCst), 0);
 }
+
+#[tokio::test]
+async fn connections_of_a_removed_ca_end_in_both_directions() {
+    let [old, new] = [(); 2].map(|()| ClusterAuthority::generate("prod").unwrap());
+    let [one, two] = [1, 2].map(|id| start(&identity(&old, id, "prod")));
+    introduce(&one, NodeId(2), two.local_address());
+    introduce(&two, NodeId(1), one.local_address());
+    tokio::join!(ping(&one, 2), ping(&two, 1));
+    one.renew(&identity(&new, 1, "prod")).unwrap();
+    for (from, to) in [(&one, 2), (&two, 1)] {
+        eventually("the connection ends", || {
+            from.peer_state(NodeId(to)) == Some(PeerState::Unreachable)
+        })
+        .await;
+    }
+}
