@@ -50,6 +50,7 @@ impl Preflight {
                 found.certificates(&config);
                 found.directories(&config);
                 found.proxies(&config);
+                found.errors.extend(config.holders.webhook_problem());
                 if let Ok(all) = Value::try_from(&config) {
                     found.references("", &all);
                 }

@@ -122,7 +122,8 @@ function render() {
   cards = offered().map(ceremonyCard);
   byId("ceremonies").replaceChildren(...cards.map(({ card }) => card));
   const leaving = field("leaving").value;
-  const names = status.holders.holders.map(({ name }) => new Option(name ?? "", name ?? "", false, name === leaving));
+  const { holders, next } = status.holders;
+  const names = (next?.[0].name ? next : holders).map(({ name }) => new Option(name ?? "", name ?? "", false, name === leaving));
   byId("leaving").replaceChildren(new Option("Choose…", ""), ...names);
   update();
 }

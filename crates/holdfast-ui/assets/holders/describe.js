@@ -102,6 +102,9 @@ function* parameters(pending, { holders, recovery }) {
   if (kind === "rekey") {
     if (named) yield ["Holders", holderChanges(holders.holders, pending.proposed ?? [])];
     else yield ["Warning", "All named holders are removed, and your passkey stops working."];
+    const returning = holders.holders.filter((one) => recipients.includes(one.fingerprint) && holders.next?.every((next) => next.fingerprint !== one.fingerprint));
+    if (holders.next) yield ["Warning", "This replaces the new shares that wait for verification."];
+    if (returning.length) yield ["Warning", `It undoes the removal of the keys of ${returning.map(nameOf).join(", ")}.`];
     if (!named) yield ["Encrypted to", recipients.join("\n") || "Nobody: the last holder to approve sees all shares in plaintext"];
     if (new Set(recipients).size < recipients.length) yield ["Warning", "One recipient gets several shares."];
     yield ["Verification", verify ? "Required" : "Not required"];
@@ -175,7 +178,7 @@ export function custodyList({ holders, recent, wanted, days, threshold, share_se
   return [
     element("p", {}, summary),
     element("p", { className: `notice ${backup?.opens ? "good" : "warn"}`, hidden: !backup },
-      `Can you open the newest backup without passkeys? ${backup?.opens ? "Yes" : `Not proven: ${backup?.obstacles.join("; ")}`}.`),
+      `Can you open the newest backup without passkeys? ${backup?.opens ? "Yes, if its file is intact" : `Not proven: ${backup?.obstacles.join("; ")}`}.`),
     element("ul", { className: "entries" }, ...rows),
     element("p", { className: "hint" }, `Unsealing takes ${threshold}. Share set: `, code(grouped(share_set))),
   ];

@@ -63,28 +63,18 @@ impl TypedFlags {
         if found.iter().any(|one| self.check(one).is_ok()) {
             found.retain(|one| self.check(one).is_ok());
         }
+        // A holder can copy the operator's proposal, and cancel the copy later.
+        let is_operators = |one: &&Json| one["by_holder"] == false && self.check(one).is_ok();
+        if self.0.iter().any(|(_, name, _)| *name == "recipients") && found.iter().any(is_operators)
+        {
+            found.retain(is_operators);
+        }
         if found.len() < 2 {
             return Ok(found.pop());
         }
-        let line = |one: &&Json| {
-            let ceremony = &one["ceremony"];
-            let flag = match ceremony["id"].as_str() {
-                Some(id) => format!("--nonce {id}"),
-                None => format!("--kind {}", plain_text(&ceremony["kind"])),
-            };
-            let by = one["proposed_by"]
-                .as_str()
-                .map_or_else(String::new, |name| format!(", proposed by {name}"));
-            one_line(&format!(
-                "{flag}  {}{by} ({})",
-                title(&ceremony["kind"]),
-                fingerprint(ceremony)
-            ))
-        };
-        let lines: Vec<String> = found.iter().map(line).collect();
         Err(Failure::local(format!(
-            "several ceremonies are pending; choose one by adding its flag:\n  {}",
-            lines.join("\n  ")
+            "several ceremonies are pending; choose one by adding its flag:{}",
+            choices(&found)
         )))
     }
 
@@ -105,23 +95,21 @@ impl TypedFlags {
                 .all(|one| one["by_holder"] == true && recipients.check(one).is_err())
     }
 
-    /// Like [`status`], which shows only the oldest of several proposals. `kinds` are those that the command can act on.
+    /// Like [`status`], which shows only one of several proposals.
     pub(crate) async fn status(
         &self,
         session: &Session,
         path: &str,
         nonce: Option<&str>,
-        kinds: &[&str],
+        is_candidate: impl Fn(&Json) -> bool,
         may_start: bool,
     ) -> Result<Json, Failure> {
         if session.prints_curl() {
             return status(session, path, nonce).await;
         }
         let state = session.get(STATE).await.unwrap_or_default();
-        let mut found: Vec<&Json> = kinds
-            .iter()
-            .flat_map(|kind| of_kind(&state, Some(kind)))
-            .collect();
+        let mut found = of_kind(&state, None);
+        found.retain(|one| is_candidate(one));
         let nonce = nonce.filter(|nonce| !nonce.is_empty());
         if may_start && nonce.is_none() && self.is_new_proposal(&state, &found) {
             return Ok(
@@ -221,6 +209,47 @@ impl TypedFlags {
             .await
             .map(drop)
     }
+}
+
+/// One line for each ceremony, with the flag that chooses it.
+fn choices(found: &[&Json]) -> String {
+    let line = |one: &&Json| {
+        let ceremony = &one["ceremony"];
+        let flag = match ceremony["id"].as_str() {
+            Some(id) => format!("--nonce {id}"),
+            None => format!("--kind {}", plain_text(&ceremony["kind"])),
+        };
+        let by = one["proposed_by"]
+            .as_str()
+            .or((one["by_holder"] == true).then_some("a key holder"))
+            .map_or_else(String::new, |name| format!(", proposed by {name}"));
+        one_line(&format!(
+            "{flag}  {}{by} ({})",
+            title(&ceremony["kind"]),
+            fingerprint(ceremony)
+        ))
+    };
+    found
+        .iter()
+        .flat_map(|one| ["\n  ".to_owned(), line(one)])
+        .collect()
+}
+
+/// Lists all pending ceremonies if Vault's status cannot show them. Returns whether that status has nothing to add.
+pub(crate) async fn list_several(session: &Session, status: &Json) -> Result<bool, Failure> {
+    if session.out.is_json() || session.is_vault() {
+        return Ok(false);
+    }
+    let state = session.get(STATE).await.unwrap_or_default();
+    let all = of_kind(&state, None);
+    if all.len() < 2 || state["proposals"] != true {
+        return Ok(false);
+    }
+    session.out.line(&format!(
+        "Pending, for `holdfast ceremony`:{}",
+        choices(&all)
+    ))?;
+    Ok(status["started"] == true && status["nonce"] == "")
 }
 
 /// Tells the holder which cluster gets the share, before it is asked for.

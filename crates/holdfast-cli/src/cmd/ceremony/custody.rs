@@ -135,7 +135,7 @@ fn show(session: &Session, list: &Json) -> Result<(), Failure> {
         .map(plain_text)
         .collect();
     let answer = if opens {
-        "Yes".to_owned()
+        "Yes, if its file is intact, which `holdfast operator check` tests".to_owned()
     } else {
         format!("NOT PROVEN: {}", obstacles.join("; "))
     };

@@ -181,6 +181,21 @@ fn new_shares(pending: &Json) -> String {
     lines.push(format!("  Verification:  {verification}"));
     lines.push(format!("  Backup:        {backup}"));
     lines.extend(repeated_recipients(rekey));
+    if let next @ [_, ..] = elements(&pending["next"]) {
+        lines.push("warning: this supersedes the new shares that wait for verification".to_owned());
+        let kept = current.iter().filter(|one| {
+            recipients.contains(&one["fingerprint"])
+                && next
+                    .iter()
+                    .all(|new| new["fingerprint"] != one["fingerprint"])
+        });
+        lines.extend(kept.map(|one| {
+            one_line(&format!(
+                "warning: it undoes the removal of the keys of {}",
+                one["name"]
+            ))
+        }));
+    }
     lines.join("\n")
 }
 

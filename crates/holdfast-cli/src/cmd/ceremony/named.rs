@@ -76,7 +76,11 @@ impl HolderIntent<'_> {
         if let Some((plan, _)) = self.start.as_ref().filter(|_| starts) {
             return Ok(Some(("start", plan.clone())));
         }
-        if self.verb == HolderVerb::Cancel && found.iter().any(|one| one["own"] == true) {
+        if self.verb == HolderVerb::Cancel
+            && found
+                .iter()
+                .any(|one| one["own"] == true && self.typed.check(one).is_ok())
+        {
             found.retain(|one| one["own"] == true);
         }
         let Some(mut pending) = self.typed.pick(found)?.cloned() else {
@@ -88,7 +92,7 @@ impl HolderIntent<'_> {
                 .unwrap_or(&state["holders"]["proposed"]),
         );
         let action = match self.verb {
-            HolderVerb::Cancel if pending["cause"].is_string() => "withdraw",
+            HolderVerb::Cancel if pending["ceremony"]["cause"].is_string() => "withdraw",
             HolderVerb::Cancel => "cancel",
             HolderVerb::Withdraw => "withdraw",
             HolderVerb::Approve | HolderVerb::Start => "approve",
@@ -117,6 +121,7 @@ impl HolderIntent<'_> {
             return self.show_idle(session, &state).await;
         };
         pending["current"] = state["holders"]["holders"].clone();
+        pending["next"] = state["holders"]["next"].clone();
         let kind = plain_text(&pending["ceremony"]["kind"]);
         let is_next = kind == "verify-shares" || pending["set"] == "next";
         let names = Holders::read(&state["holders"][if is_next { "next" } else { "holders" }]);
@@ -148,7 +153,7 @@ impl HolderIntent<'_> {
         let result = channel.act(request, &shares).await?;
         drop(shares);
         match kind.as_str() {
-            _ if action == "withdraw" => return show_withdrawal(session, &result),
+            _ if action == "withdraw" => return show_withdrawal(session, &pending, &you, &result),
             _ if action == "cancel" => return session.out.done("Canceled."),
             "generate-root" => return self.collect(channel, &result, &names).await,
             "unseal" => unseal::show(session, &result).await?,
@@ -195,7 +200,21 @@ impl HolderIntent<'_> {
     }
 }
 
-fn show_withdrawal(session: &Session, result: &Json) -> Result<(), Failure> {
+fn show_withdrawal(
+    session: &Session,
+    pending: &Json,
+    you: &str,
+    result: &Json,
+) -> Result<(), Failure> {
+    if session.out.is_json() {
+        return session.out.json(result);
+    }
+    if elements(&pending["waiting_for"])
+        .iter()
+        .any(|name| name == you)
+    {
+        print_stderr("warning: this node had no approval of yours for this ceremony");
+    }
     for node in elements(&result["nodes"])
         .iter()
         .filter(|node| node["error"].is_string())

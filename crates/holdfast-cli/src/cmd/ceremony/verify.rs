@@ -74,7 +74,7 @@ impl Verify {
                     return Ok(true);
                 }
                 Err(Failure::local(
-                    "the transcript was signed by another CA than the one in --ca-cert or HOLDFAST_CACERT, which must be the cluster's ca.pem",
+                    "the transcript was signed by another CA than the one in --ca-cert or HOLDFAST_CACERT, which must be the cluster's ca.pem. For one from before a rotation that you trust, pass the ca.pem or the --key of that time",
                 ))
             }
         }

@@ -132,7 +132,7 @@ impl GenerateRoot {
         }
         if self.status {
             typed.warn_unused("--status");
-            return show_progress(session, &session.get(ATTEMPT).await?);
+            return show_status(session, &session.get(ATTEMPT).await?).await;
         }
         self.submit(session, &typed, plan, body).await
     }
@@ -155,7 +155,7 @@ impl GenerateRoot {
             });
             return match !awaits_newer && status["root_token"].is_object() {
                 true => channel.show_token(),
-                false => show_progress(channel.session, &attempt),
+                false => show_status(channel.session, &attempt).await,
             };
         }
         let name = self.pgp_key.is_none().then_some(&status["you"]["name"]);
@@ -182,7 +182,7 @@ impl GenerateRoot {
                 session,
                 ATTEMPT,
                 self.nonce.as_deref(),
-                &["generate-root"],
+                |one| one["ceremony"]["kind"] == "generate-root",
                 !self.cancel,
             )
             .await?;
@@ -290,6 +290,13 @@ pub(crate) fn show(session: &Session, answer: &Json) -> Result<(), Failure> {
             ))
         }
     }
+}
+
+async fn show_status(session: &Session, status: &Json) -> Result<(), Failure> {
+    if consent::list_several(session, status).await? {
+        return Ok(());
+    }
+    show_progress(session, status)
 }
 
 fn show_progress(session: &Session, status: &Json) -> Result<(), Failure> {

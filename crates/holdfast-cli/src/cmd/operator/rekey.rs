@@ -12,7 +12,7 @@ use crate::cmd::ceremony::{
     named::{HolderVerb, KeyFlags},
 };
 use crate::failure::Failure;
-use crate::output::plain_text;
+use crate::output::{plain_text, print_stderr};
 use crate::recipient::Holder;
 use crate::response::elements;
 use crate::session::Session;
@@ -121,6 +121,26 @@ impl Rekey {
         self.submit(session, given, typed, plan, body).await
     }
 
+    /// As the server's `replace`: those whom a threshold has last approved, and no earlier successor of the same person.
+    fn staying<'a>(&self, list: &'a Json) -> Vec<&'a Json> {
+        let intended = if list["next"][0]["name"].is_string() {
+            "next"
+        } else {
+            "holders"
+        };
+        let is_in =
+            |set: &str, name: &Json| elements(&list[set]).iter().any(|one| one["name"] == *name);
+        let leaves = json!(self.replace);
+        elements(&list[intended])
+            .iter()
+            .filter(|one| {
+                leaves.is_null()
+                    || one["name"] != leaves
+                        && (is_in(intended, &leaves) || is_in("holders", &one["name"]))
+            })
+            .collect()
+    }
+
     /// Completes the plan, the request and the flags to compare from the `list` of current holders.
     fn name_holders(
         &self,
@@ -130,9 +150,12 @@ impl Rekey {
         plan: &mut Json,
         body: &mut Json,
     ) -> Result<TypedFlags, Failure> {
-        let current = elements(&list["holders"]);
+        let (current, staying) = (elements(&list["holders"]), self.staying(list));
         let find = |flag: &str, name: &str| {
-            let found = current.iter().find(|one| one["name"] == name);
+            let found = elements(&list["next"])
+                .iter()
+                .chain(current)
+                .find(|one| one["name"] == name);
             let text = format!("{flag} has a name that `holdfast ceremony holders` does not list");
             found
                 .map(|one| plain_text(&one["fingerprint"]))
@@ -142,24 +165,22 @@ impl Rekey {
         let leaves = self.replace.as_ref().map(|name| find("--replace", name));
         let leaves = leaves.transpose()?;
         let keeps = leaves.is_some() || given.is_empty();
-        for one in current
-            .iter()
-            .filter(|one| keeps && one["fingerprint"].as_str() != leaves.as_deref())
-        {
+        for one in staying.iter().filter(|_| keeps) {
             names.insert(plain_text(&one["fingerprint"]), one["name"].clone());
             lines.push(one["name"].clone());
         }
         for one in given {
             let own = Some(one.fingerprint.clone()).filter(|own| !own.is_empty());
             let own = own.map_or_else(|| find("--holder", &one.key), Ok)?;
+            if leaves.as_ref() == Some(&own) {
+                print_stderr("warning: --holder has the same keys as the holder that it replaces");
+            }
             names.insert(own, one.name().into());
             lines.push(one.key.as_str().into());
         }
+        let usual = list.get("intended_threshold").unwrap_or(&list["threshold"]);
         let shares = self.shamir.shares.map_or(lines.len(), usize::from);
-        let threshold = self
-            .shamir
-            .threshold
-            .map_or(list["threshold"].clone(), Json::from);
+        let threshold = self.shamir.threshold.map_or(usual.clone(), Json::from);
         if threshold.as_u64() > Some(shares as u64) {
             let text = format!(
                 "the threshold is {threshold}, but --holder lists {shares}: list everybody who stays too, as --holder NAME"
@@ -169,7 +190,7 @@ impl Rekey {
         let recipients: Json = names.keys().cloned().collect();
         (body["secret_shares"], body["secret_threshold"]) = (shares.into(), threshold.clone());
         body["holders"] = lines.into();
-        *plan = json!({ "names": names, "current": current, "ceremony": {
+        *plan = json!({ "names": names, "current": current, "next": list["next"], "ceremony": {
     "kind": "rekey", "shares": shares, "threshold": threshold, "named": true,
     "recipients": recipients, "backup": self.backup, "verify": true,
 } });
@@ -181,19 +202,31 @@ impl Rekey {
         Ok(typed.with("the default of --threshold", "threshold", implied))
     }
 
-    async fn status(&self, session: &Session, typed: &TypedFlags) -> Result<Json, Failure> {
+    async fn status(
+        &self,
+        session: &Session,
+        typed: &TypedFlags,
+        has_share: bool,
+    ) -> Result<Json, Failure> {
         let (path, kinds): (_, &[&str]) = match (self.verify, self.cancel) {
             (true, _) => (VERIFY, &[]),
             (_, true) => (INIT, &["rekey", "verify-shares"]),
             _ => (INIT, &["rekey"]),
+        };
+        let may_start = !self.verify && !self.cancel;
+        // An operator never joins a holder's proposal, which that holder could cancel.
+        let is_operator = may_start && !has_share && !self.shamir.named.is_empty();
+        let is_candidate = |one: &Json| {
+            kinds.iter().any(|kind| one["ceremony"]["kind"] == *kind)
+                && !(is_operator && one["by_holder"] == true)
         };
         typed
             .status(
                 session,
                 path,
                 self.nonce.as_deref(),
-                kinds,
-                !self.verify && !self.cancel,
+                is_candidate,
+                may_start,
             )
             .await
     }
@@ -226,7 +259,7 @@ impl Rekey {
             typed.with("--nonce", "id", nonce).warn_unused("--status");
             return show_progress(session, &session.get(INIT).await?).await;
         }
-        let status = self.status(session, &typed).await?;
+        let status = self.status(session, &typed, given.is_some()).await?;
         let is_verifying = self.verify
             || status["verification_nonce"]
                 .as_str()
@@ -364,6 +397,9 @@ fn show_shares(session: &Session, answer: &Json) -> Result<(), Failure> {
 async fn show_progress(session: &Session, status: &Json) -> Result<(), Failure> {
     if session.is_vault() {
         return vault::seal::rekey(session.out, status);
+    }
+    if consent::list_several(session, status).await? {
+        return Ok(());
     }
     let has = |name: &str| status.get(name).is_some_and(|value| !value.is_null());
     if has("verification_nonce") {

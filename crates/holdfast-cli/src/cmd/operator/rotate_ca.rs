@@ -157,10 +157,13 @@ fn show(session: &Session, status: &CaRotationStatus) -> Result<(), Failure> {
         ),
     };
     if !status.waiting_for.is_empty() {
-        return session.out.line(&format!("Phase: {phase}, but not on all members.\n{}\nClients: nothing to do until all members are done.", waiting(status)));
+        return session.out.line(&format!("Phase: {phase}, but not on all members.\n{}\nClients, from a node that is done: {clients}", waiting(status)));
     }
     let others = match (status.phase, status.cross_signed) {
         (CaPhase::RollingBack | CaPhase::RolledBack, _) => "",
+        (CaPhase::Finished, true) => {
+            " To make those that you have missed fail: holdfast operator rotate-ca finish --clients-updated"
+        }
         (_, true) => " Those with only the old CA keep working, through a cross-certificate.",
         (_, false) => {
             " There is no cross-certificate, so those with only the old CA refuse the new certificates."

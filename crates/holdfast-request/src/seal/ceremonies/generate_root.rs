@@ -2,7 +2,7 @@
 //!
 //! Vault's clients read the top level of the responses, and those of OpenBao `data`.
 
-use super::proposals::CeremonyActor;
+use super::proposals::{CeremonyActor, in_status, with_others};
 use super::{cannot_encrypt, ended, transcripts};
 use super::{check_open, commit_ceremony, contribute, has_first_share};
 use crate::base::Base;
@@ -29,9 +29,9 @@ const TTL_S_MAX: u64 = 24 * 60 * 60;
 
 pub(super) fn root_status(base: &Base) -> Result<Reply, Refusal> {
     let open = Ceremony::open(&mut base.begin_local()?, KIND)?;
-    Ok(Reply::doubled(shown_root(
-        &base.barrier,
-        open.first().map(AsRef::as_ref),
+    Ok(Reply::doubled(with_others(
+        shown_root(&base.barrier, in_status(&open, false)),
+        &open,
     )))
 }
 

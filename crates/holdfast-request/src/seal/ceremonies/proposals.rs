@@ -13,6 +13,7 @@ use holdfast_barrier::{
 };
 use holdfast_contract::{Fields, Refusal, Reply};
 use serde_json::{Value as Json, json};
+use std::sync::Arc;
 
 /// Whether the rules for named holders apply to the active set.
 pub(super) fn has_proposals(txn: &mut Txn) -> Result<bool, TxnError> {
@@ -191,4 +192,20 @@ pub(super) async fn withdraw(
     Ok(Reply::bare(
         json!({ "withdrawn": true, "nodes": unreached.collect::<Json>() }),
     ))
+}
+
+/// The ceremony in Vault's status. Clients send shares to its nonce, so a holder's proposal is shown only if nothing else is pending.
+pub(super) fn in_status(open: &[Arc<Ceremony>], is_verifying: bool) -> Option<&Ceremony> {
+    let found = open.iter().find(|one| one.proposer.is_none());
+    found
+        .or(open.first().filter(|_| open.len() == 1 && !is_verifying))
+        .map(AsRef::as_ref)
+}
+
+/// Several proposals are shown as started, without a nonce.
+pub(super) fn with_others(mut status: Json, open: &[Arc<Ceremony>]) -> Json {
+    if !open.is_empty() && status["started"] == false {
+        status["started"] = true.into();
+    }
+    status
 }

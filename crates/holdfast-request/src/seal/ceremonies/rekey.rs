@@ -1,15 +1,15 @@
 //! `sys/rekey`: a quorum of key holders replaces the shares.
 
-use super::proposals::{CeremonyActor, supersede};
+use super::proposals::{CeremonyActor, in_status, supersede, with_others};
 use super::{cannot_encrypt, ended, transcripts};
 use super::{check_open, commit_ceremony, contribute, has_first_share, unseal};
 use crate::base::Base;
 use crate::base::request::Request;
-use crate::seal::holders::naming::NewHolders;
+use crate::seal::holders::naming::{NewHolders, intended_set};
 use crate::seal::recipients::{self, ShownShares};
 use holdfast_barrier::{
-    Barrier, Ceremony, CeremonyKind, Contribution, NewShares, RekeyError, ShareBackup, Shown, Task,
-    Txn, Verification, create_next_shares, show_share,
+    Barrier, Ceremony, CeremonyKind, Contribution, NewShares, RekeyError, ShareBackup, ShareSeal,
+    Shown, Task, Txn, Verification, create_next_shares, show_share,
 };
 use holdfast_contract::{Fields, Refusal, Reply};
 use holdfast_recipients::Recipient;
@@ -24,10 +24,10 @@ pub(super) fn rekey_status(base: &Base) -> Result<Reply, Refusal> {
     let mut txn = base.begin_local()?;
     let open = Ceremony::open(&mut txn, KIND)?;
     let verification = Verification::find(&mut txn)?;
-    Ok(Reply::bare(shown_rekey(
-        &base.barrier,
-        open.first().map(AsRef::as_ref),
-        verification.as_deref(),
+    let shown = in_status(&open, verification.as_ref().is_some_and(|one| one.required));
+    Ok(Reply::bare(with_others(
+        shown_rekey(&base.barrier, shown, verification.as_deref()),
+        &open,
     )))
 }
 
@@ -271,8 +271,9 @@ fn requested(txn: &mut Txn, fields: &Fields) -> Result<Ceremony, Refusal> {
     if backup && recipients.is_empty() {
         return Err(Refusal::field("backup", "is only possible with pgp_keys"));
     }
+    let config = txn.trusted_seal_config()?;
     let threshold = match fields.integer("secret_threshold") {
-        None if is_named => txn.trusted_seal_config()?.active.shares.threshold(),
+        None if is_named => intended_set(&config).shares.threshold(),
         _ => crate::seal::count(fields, "secret_threshold")?,
     };
     holdfast_barrier::check_share_counts(count, threshold)
@@ -285,6 +286,17 @@ fn requested(txn: &mut Txn, fields: &Fields) -> Result<Ceremony, Refusal> {
         backup,
         verify,
     };
+    let is_same = |next: &ShareSeal| {
+        (next.shares.threshold(), next.holders.len()) == (threshold, named.0.len())
+            && next
+                .holders
+                .iter()
+                .all(|one| new.fingerprints.contains(&one.fingerprint))
+    };
+    // Its approval would only restart the verification.
+    if is_named && config.next.as_ref().is_some_and(is_same) {
+        return Err(Refusal::Invalid(UNVERIFIED.to_owned()));
+    }
     Ok(Ceremony {
         holders: named.0.into_iter().map(|(_, line)| line).collect(),
         ..Ceremony::new(txn, Task::Rekey(new))

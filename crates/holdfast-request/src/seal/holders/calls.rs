@@ -30,13 +30,21 @@ fn listed(ids: &Json) -> String {
         .join(", ")
 }
 
-fn subject(kind: &Json) -> &'static str {
-    match kind.as_str() {
+fn subject(kind: &Json, id: &Json) -> String {
+    let what = match kind.as_str() {
         Some("rekey") => "A change of the key shares",
         Some("verify-shares") => "The verification of the new key shares",
         Some("generate-root") => "The generation of a root token",
         _ => "A recovery from the loss of the quorum",
-    }
+    };
+    let start: String = id
+        .as_str()
+        .unwrap_or_default()
+        .chars()
+        .filter(char::is_ascii_alphanumeric)
+        .take(8)
+        .collect();
+    format!("[{start}] {what}")
 }
 
 fn progress(pending: &Json) -> String {
@@ -115,7 +123,7 @@ impl HolderCall {
             format!("pending/{id}"),
             format!(
                 "{} waits for key holders: {}",
-                subject(kind),
+                subject(kind, id),
                 progress(pending)
             ),
         )
@@ -133,7 +141,10 @@ impl HolderCall {
         };
         Some(Self::new(
             format!("ended/{}", one["id"]),
-            format!("{} has ended: {outcome}.{effect}", subject(&one["kind"])),
+            format!(
+                "{} has ended: {outcome}.{effect}",
+                subject(&one["kind"], &one["id"])
+            ),
         ))
     }
 

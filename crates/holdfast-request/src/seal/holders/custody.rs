@@ -1,6 +1,6 @@
 //! The list of key holders, and their proofs of custody.
 
-use super::naming::{NEEDS_FORMAT, NewHolders};
+use super::naming::{NEEDS_FORMAT, NewHolders, intended_set};
 use super::relay;
 use super::requests::{check_challenge, decoded};
 use crate::base::Base;
@@ -193,6 +193,7 @@ impl Roster {
             "threshold": set.threshold(),
             "holders": holders(&self.config.active),
             "next": self.config.next.as_ref().map(holders),
+            "intended_threshold": intended_set(&self.config).shares.threshold(),
             "proposed": null,
             "revived": self.revived,
         });

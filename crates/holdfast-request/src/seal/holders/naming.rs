@@ -1,6 +1,8 @@
 //! The holders that `sys/init` and a rekey name.
 
-use holdfast_barrier::{FormatGate, HeldKey, KeyHolder, Share, Txn, TxnError};
+use holdfast_barrier::{
+    FormatGate, HeldKey, KeyHolder, SealConfig, Share, ShareSeal, Txn, TxnError,
+};
 use holdfast_contract::{Field, FieldKind, Fields, Refusal};
 use holdfast_recipients::{NamedHolder, RECIPIENTS_MAX, Recipient};
 use serde_json::{Value as Json, json};
@@ -19,6 +21,15 @@ pub(crate) struct NewHolders(pub(crate) Vec<(NamedHolder, String)>);
 
 fn refused(at: usize, why: impl std::fmt::Display) -> Refusal {
     Refusal::field("holders", &format!("holder {} {why}", at + 1))
+}
+
+/// The set that a threshold has last approved. A rekey that changes it must not bring back whom it removes.
+pub(crate) fn intended_set(config: &SealConfig) -> &ShareSeal {
+    config
+        .next
+        .as_ref()
+        .filter(|next| !next.holders.is_empty())
+        .unwrap_or(&config.active)
 }
 
 impl NewHolders {
@@ -44,11 +55,14 @@ impl NewHolders {
 
     /// The holders of a rekey: those that it gives, and then those that stay.
     pub(crate) fn of_rekey(txn: &mut Txn, fields: &Fields) -> Result<Self, Refusal> {
-        let set = txn.trusted_seal_config()?.active.shares.set_id();
+        let config = txn.trusted_seal_config()?;
+        let [set, active] =
+            [intended_set(&config), &config.active].map(|seal| seal.shares.set_id());
         let custody = txn.custody()?;
         let find = |name: &str| {
             custody
                 .holders(set)
+                .chain(custody.holders(active))
                 .find(|(one, _)| one.name == name.trim())
         };
         let unknown = "is not the name of a current holder; `holdfast ceremony holders` lists them";
@@ -63,9 +77,11 @@ impl NewHolders {
             if lines.is_empty() {
                 return Err(Refusal::field("replace", "needs the new holder in holders"));
             }
-            let stay = custody
-                .holders(set)
-                .filter(|(one, _)| one.name != leaves.name);
+            let is_in = |set, name: &str| custody.holders(set).any(|(one, _)| one.name == name);
+            // Replacing the same person again chooses another successor.
+            let stay = custody.holders(set).filter(|(one, _)| {
+                one.name != leaves.name && (is_in(set, &leaves.name) || is_in(active, &one.name))
+            });
             lines.extend(stay.map(|(_, line)| line.clone()));
         }
         if !lines.is_empty() && !txn.supports(FormatGate::KEY_HOLDERS)? {

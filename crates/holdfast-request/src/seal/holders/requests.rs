@@ -178,7 +178,7 @@ fn bound_fields(
     let changed = "the ceremony that you saw has changed or ended, so your share was not used; look at it again";
     let seen = seen.ok_or_else(|| Refusal::Invalid(changed.to_owned()))?;
     let more = match (asked.action.as_str(), asked.kind.as_str()) {
-        ("approve", "unseal") => Some(("nodes", seen["nodes"].clone())),
+        ("approve", "unseal") => seen.get("nodes").map(|nodes| ("nodes", nodes.clone())),
         (_, "unseal") => Some(("reset", true.into())),
         (_, "recover") => Some(("node_id", status["recovery"]["node_id"].clone())),
         ("withdraw", _) => Some(("withdraw", true.into())),

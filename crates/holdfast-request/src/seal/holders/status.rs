@@ -5,7 +5,7 @@ use super::naming::NewHolders;
 use super::relay::CeremonyHost;
 use crate::seal::ceremonies::{CeremonyOutcome, pending};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use holdfast_barrier::{SealConfig, ShareSeal};
+use holdfast_barrier::{FormatGate, SealConfig, ShareSeal};
 use holdfast_contract::Refusal;
 use holdfast_types::rfc3339;
 use serde_json::{Value as Json, json};
@@ -18,6 +18,13 @@ pub(super) async fn status(host: &dyn CeremonyHost, recipient: &str) -> Result<J
         .base()
         .barrier
         .last_seal()
+        .map_err(|why| host.base().fault(&why))?;
+    let format = host
+        .base()
+        .barrier
+        .replica()
+        .view()
+        .and_then(|view| view.format())
         .map_err(|why| host.base().fault(&why))?;
     let plan = status["recovery"].clone();
     let open = status["pending"].as_array_mut().expect("it is a list");
@@ -34,7 +41,11 @@ pub(super) async fn status(host: &dyn CeremonyHost, recipient: &str) -> Result<J
         if one["ceremony"]["kind"] == "unseal" {
             // An approval from before an emergency seal must not undo it.
             one["ceremony"]["last_seal"] = last_seal.into();
-            for name in ["nodes", "cause", "sealed_at"] {
+            // Behind a load balancer, a node of an earlier release may get the approval.
+            for name in ["nodes", "cause", "sealed_at"]
+                .into_iter()
+                .filter(|_| FormatGate::HOLDER_PROPOSALS.is_open_at(format))
+            {
                 one["ceremony"][name] = one[name].clone();
             }
         }

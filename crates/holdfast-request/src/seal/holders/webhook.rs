@@ -42,6 +42,41 @@ pub struct HolderSettings {
     pub webhook_ca_file: Option<PathBuf>,
 }
 
+impl HolderSettings {
+    fn request(&self) -> Result<Request, String> {
+        let read = |file: &Path| {
+            holdfast_text::read(file)
+                .map_err(|why| format!("cannot read {}: {why}", file.display()))
+        };
+        let url = read(
+            self.webhook_url_file
+                .as_deref()
+                .ok_or("holders.webhook_url_file is not set")?,
+        )?;
+        if !is_protected(url.trim()) || url.trim().contains(char::is_whitespace) {
+            return Err(
+                "holders.webhook_url_file must contain one URL that begins with https://"
+                    .to_owned(),
+            );
+        }
+        let ca = self
+            .webhook_ca_file
+            .as_deref()
+            .map(read)
+            .transpose()?
+            .unwrap_or_default();
+        Ok(Request::post(url.trim()).trust(&ca))
+    }
+
+    /// What is wrong with the files of the webhook, if there is one.
+    #[must_use]
+    pub fn webhook_problem(&self) -> Option<String> {
+        self.webhook_url_file
+            .as_ref()
+            .and_then(|_| self.request().err())
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct HolderWebhook {
     pub(crate) settings: HolderSettings,
@@ -76,34 +111,8 @@ impl HolderWebhook {
 
     /// The URL is a credential, so an error has only its host.
     async fn post(&self, body: &Json) -> Result<(), String> {
-        let read = |file: &Path| {
-            holdfast_text::read(file)
-                .map_err(|why| format!("cannot read {}: {why}", file.display()))
-        };
-        let url = read(
-            self.settings
-                .webhook_url_file
-                .as_deref()
-                .ok_or("holders.webhook_url_file is not set")?,
-        )?;
-        if !is_protected(url.trim()) || url.trim().contains(char::is_whitespace) {
-            return Err(
-                "holders.webhook_url_file must contain one URL that begins with https://"
-                    .to_owned(),
-            );
-        }
-        let ca = self
-            .settings
-            .webhook_ca_file
-            .as_deref()
-            .map(read)
-            .transpose()?
-            .unwrap_or_default();
-        let sent = tokio::time::timeout(
-            SEND_TIME_MAX,
-            Request::post(url.trim()).trust(&ca).json(body).send(),
-        )
-        .await;
+        let request = self.settings.request()?.json(body);
+        let sent = tokio::time::timeout(SEND_TIME_MAX, request.send()).await;
         let answer = sent.map_err(|_| "the webhook did not answer in time")?;
         answer
             .and_then(|answer| answer.successful())
@@ -143,6 +152,7 @@ pub(crate) async fn test(host: &dyn CeremonyHost) -> Result<Reply, Refusal> {
 
 /// Never returns.
 pub(crate) async fn run(host: &dyn CeremonyHost) {
+    *host.webhook().error.lock() = host.webhook().settings.webhook_problem();
     let mut caller = HolderCaller {
         host,
         started_ms: host.base().barrier.environment().wall_ms(),
@@ -225,6 +235,15 @@ impl HolderCaller<'_> {
         let mut calls: Vec<_> = list("outcomes")
             .rev()
             .filter(|one| one["time"].as_str() >= Some(&since))
+            // One holder must not flood the chat with proposals that were never announced.
+            .filter(|one| {
+                one["outcome"] == "completed"
+                    || one["kind"] == "verify-shares"
+                    || webhook
+                        .sent
+                        .lock()
+                        .contains_key(&format!("pending/{}", one["id"]))
+            })
             .filter_map(HolderCall::ended)
             .collect();
         let (unseal, others): (Vec<_>, Vec<_>) =
