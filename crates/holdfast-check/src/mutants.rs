@@ -17,7 +17,7 @@ pub struct Mutant {
 }
 
 /// All seeded bugs.
-pub static MUTANTS: [Mutant; 41] = [
+pub static MUTANTS: [Mutant; 43] = [
     // A leader acknowledges a write as soon as it is in its own log.
     mutant("ack-before-quorum", "durability"),
     // The log reports entries as durable before they are synced.
@@ -76,6 +76,10 @@ pub static MUTANTS: [Mutant; 41] = [
     mutant("backup-refused-writes", "backup"),
     // A new leader continues the archive from its own position.
     mutant("backup-resumes-late", "backup"),
+    // A step of a CA rotation does not wait for the members.
+    mutant("ca-unconfirmed-step", "ca-rotation"),
+    // A node changes its certificates without a linearizable read.
+    mutant("ca-stale-step", "ca-rotation"),
     // A rekey wraps the same root key for the new shares.
     mutant("rekey-keeps-keys", "unsealing"),
     // The health model takes every link between two running nodes for working.

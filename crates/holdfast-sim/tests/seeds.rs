@@ -69,7 +69,7 @@ fn expiry_and_dates_survive_clock_steps() {
 #[test]
 fn rotations_of_the_ca_never_split_the_cluster() {
     let options = Options {
-        fault_duration: Duration::ZERO,
+        fault_duration: Duration::from_secs(2),
         ca_rotation: true,
         ..Options::default()
     };
