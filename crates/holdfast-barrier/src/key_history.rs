@@ -100,7 +100,7 @@ impl Txn {
         Ok(is_revived.then(|| Vec::from_iter(names)))
     }
 
-    /// What [`KeyAdmin::note_revived_keys`] needs after a restore.
+    /// What [`Txn::note_revived_keys`] needs after a restore.
     ///
     /// # Errors
     /// When the state cannot be read.
@@ -112,9 +112,7 @@ impl Txn {
         }
         Ok((config.cluster, history))
     }
-}
 
-impl KeyAdmin<'_> {
     /// Compares the restored keys with those before the restore. Returns whether they are of the same cluster.
     ///
     /// # Errors
@@ -196,7 +194,9 @@ impl KeyAdmin<'_> {
         change(&mut history);
         self.store(&record(), &history)
     }
+}
 
+impl KeyAdmin<'_> {
     /// Declares that the revived keys were retired as a routine, and are not exposed.
     ///
     /// # Errors

@@ -11,7 +11,6 @@
 //! 4. Run [`Barrier::watch`] for the lifetime of the node. It seals the node when an operator seals the cluster.
 //! 5. If the node has automatic seals, pass them to [`Barrier::use_seals`] first, and run [`Barrier::run_seals`] too.
 
-mod audit_keys;
 mod automatic;
 mod automatic_changes;
 mod barrier;
@@ -31,7 +30,7 @@ mod hmac;
 mod init;
 mod instance;
 mod key_admin;
-mod key_history;
+pub mod key_history;
 mod keys;
 mod leased;
 mod listing;
@@ -80,7 +79,6 @@ pub use holdfast_crypto::{AuditKey, HolderContext, Share, TermInfo};
 pub use holdfast_machine::{Calendar, FormatGate, TimeJump};
 pub use init::{InitError, InitOptions, Initialized, check_share_counts};
 pub use key_admin::KeyAdmin;
-pub use key_history::KeyHistory;
 pub use name::{Child, Name};
 pub use pages::Depth;
 pub use peers::RELAYED;

@@ -101,12 +101,8 @@ pub(crate) async fn store_authority(
         super::ca_rotation::check_idle(txn)?;
         let is_rotation =
             !restored_ca::cross_sign(txn, authority, discard)? && find(txn)?.is_some();
-        if is_rotation
-            && txn.supports(FormatGate::TRUST_ROTATION)?
-            && txn.key_admin().note_rotation()?
-        {
-            txn.key_admin()
-                .change_key_history(|history| history.exposes_ca = false)?;
+        if is_rotation && txn.supports(FormatGate::TRUST_ROTATION)? && txn.note_rotation()? {
+            txn.change_key_history(|history| history.exposes_ca = false)?;
         }
         Ok(replace(txn, Some(authority))?)
     })

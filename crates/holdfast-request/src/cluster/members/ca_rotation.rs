@@ -181,7 +181,7 @@ impl CaRotation {
 
     fn prepare(&mut self, txn: &mut Txn, own_state: &OwnState) -> Result<(), Refusal> {
         check_may_rotate(txn)?;
-        self.ends_exposure = txn.key_admin().note_rotation()?;
+        self.ends_exposure = txn.note_rotation()?;
         let old = issuer(txn)?;
         let new = if let Some(generate) = own_state.ca_generator {
             let mut seed = [0; 32];
@@ -246,8 +246,7 @@ impl CaRotation {
                     self.check_confirmed(status)?;
                     invitations::void_all(txn)?;
                     schedule::run_all(txn)?;
-                    txn.key_admin()
-                        .change_key_history(|history| history.exposes_ca &= !self.ends_exposure)?;
+                    txn.change_key_history(|history| history.exposes_ca &= !self.ends_exposure)?;
                     Finished
                 }
                 ("rollback", Switched) => {

@@ -9,7 +9,8 @@ use crate::base::transactions::DEADLINE;
 use crate::cluster::own_state::OwnState;
 use crate::cluster::snapshots::follow_ups::CarriedComparison;
 use authority::Authority;
-use holdfast_barrier::{CommitError, FormatGate, Freshness, KeyHistory, Txn, TxnError};
+use holdfast_barrier::key_history::KeyHistory;
+use holdfast_barrier::{CommitError, FormatGate, Freshness, Txn, TxnError};
 use holdfast_contract::Refusal;
 use holdfast_transport::ClusterAuthority;
 use holdfast_types::ClusterId;
@@ -97,9 +98,8 @@ pub(crate) async fn restore_members(
         if let Some(((rotation, mut chain, keys), _)) = keys
             && CaRotation::load(&mut txn)?.step == 0
         {
-            let is_own = txn.key_admin().note_revived_keys(keys)?;
-            txn.key_admin()
-                .change_key_history(|history| history.exposes_ca &= trusted.is_some())?;
+            let is_own = txn.note_revived_keys(keys)?;
+            txn.change_key_history(|history| history.exposes_ca &= trusted.is_some())?;
             if is_genuine && rotation.step > 0 {
                 rotation.put_back(&mut txn)?;
                 // The same clients as before must verify the nodes, whichever CA the snapshot had.

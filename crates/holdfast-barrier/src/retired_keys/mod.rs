@@ -3,6 +3,8 @@
 //! The root keys open older snapshots for a partial restore. The keys of batch tokens stay in the keyring while such a token
 //! can be valid. Operators can erase both.
 
+mod audit;
+
 use crate::key_admin::KeyAdmin;
 use crate::name::Name;
 use crate::seal::SealConfig;
