@@ -82,8 +82,8 @@ const { handouts, objection } = await import("../assets/holders/describe.js");
 
 test("a rekey is refused unless its fingerprint covers the names", () => {
   const pending = { ceremony: { kind: "rekey", named: true, recipients: ["a"] } };
-  assert.equal(objection(pending, { holders: { proposed: [{ fingerprint: "a" }] } }), "");
-  for (const proposed of [null, [{ fingerprint: "b" }]]) assert.match(objection(pending, { holders: { proposed } }), /do not match/);
+  assert.equal(objection({ ...pending, proposed: [{ fingerprint: "a" }] }, {}), "");
+  for (const proposed of [null, [{ fingerprint: "b" }]]) assert.match(objection({ ...pending, proposed }, {}), /do not match/);
 });
 
 test("the last holder gets exactly what must be passed on", () => {
