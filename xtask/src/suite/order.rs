@@ -35,9 +35,24 @@ impl PastTimes {
     }
 }
 
+/// Whether the tests with these IDs must not run at once. Under root, Chromium raises its priority, and starves a load
+/// test that waits for a number of operations.
+pub(super) fn contend(one: &str, other: &str) -> bool {
+    ["system ui::", "workload --integration "]
+        .iter()
+        .all(|kind| one.starts_with(kind) || other.starts_with(kind))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_browser_and_a_load_test_contend() {
+        let (browser, load) = ("system ui::a", "workload --integration b");
+        assert!(contend(browser, load) && contend(load, browser));
+        assert!(!contend(browser, browser) && !contend(load, "system cli::c"));
+    }
 
     #[test]
     fn unknown_and_long_tests_go_first() {

@@ -17,6 +17,7 @@ use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid};
 
 use super::build::Test;
+use super::order::contend;
 use super::scratch::TestScratch;
 use crate::child::{self, Progress, duration};
 
@@ -79,6 +80,10 @@ impl Drop for Running {
     }
 }
 
+fn fits(test: &Test, running: &[Running]) -> bool {
+    !running.iter().any(|it| contend(&it.test.id(), &test.id()))
+}
+
 impl Runner<'_> {
     /// Runs the tests in their order, and prints the output of each that fails.
     pub(super) fn run(&self, tests: Vec<Test>, progress: &mut Progress) -> Result<Vec<Finished>> {
@@ -101,7 +106,8 @@ impl Runner<'_> {
         while finished.len() < total {
             ensure!(!self.interrupted.load(Ordering::Relaxed), "interrupted");
             while running.len() < self.jobs
-                && let Some(test) = waiting.pop_front()
+                && let Some(next) = waiting.iter().position(|test| fits(test, &running))
+                && let Some(test) = waiting.remove(next)
             {
                 running.push(self.start(test)?);
             }
