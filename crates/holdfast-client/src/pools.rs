@@ -5,7 +5,7 @@ use crate::error::CallError;
 use crate::nodes::PROBE_TIME;
 use crate::proxy::HttpProxy;
 use crate::server_name::ServerName;
-use crate::tls_files::{TlsFiles, reloaded};
+use crate::tls_files::{TlsFiles, reloaded_ca, reloaded_identity};
 use crate::tpm::{HandshakeKey, TpmKey};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
@@ -48,11 +48,15 @@ impl CurrentPools {
         })
     }
 
+    /// Each applies alone: a damaged client certificate must not keep a retired CA trusted.
     fn reload(&mut self) -> Result<(), Box<dyn std::error::Error>> {
-        if let Some(settings) = reloaded(&self.settings)? {
-            *self = Self::new(settings)?;
-        }
-        Ok(())
+        let [ca, identity] = [reloaded_ca, reloaded_identity].map(|reloaded| {
+            if let Some(settings) = reloaded(&self.settings)? {
+                *self = Self::new(settings)?;
+            }
+            Ok(())
+        });
+        ca.and(identity)
     }
 }
 
@@ -81,7 +85,7 @@ impl ConnectionPools {
         if current.next_read <= Instant::now() {
             let failure = current.reload().err();
             if let Some(error) = failure.as_ref().filter(|_| !current.has_warned) {
-                tracing::warn!(%error, "cannot use the changed TLS files, so the previous ones still apply");
+                tracing::warn!(%error, "cannot use a changed TLS file, so its previous content still applies");
             }
             (current.has_warned, current.next_read) =
                 (failure.is_some(), Instant::now() + RELOAD_INTERVAL);
@@ -236,5 +240,53 @@ impl HttpSettings {
             vec![b"h2".to_vec(), b"http/1.1".to_vec()]
         };
         Ok(tls)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn damaged_tls_file_does_not_hold_back_the_other() {
+        let generate = || {
+            let made = rcgen::generate_simple_self_signed([]).unwrap();
+            [
+                made.cert.pem(),
+                made.cert.pem() + &made.signing_key.serialize_pem(),
+            ]
+        };
+        let dir = tempfile::tempdir().unwrap();
+        let files = ["ca", "identity"].map(|name| dir.path().join(name));
+        let (old, new) = (generate(), generate());
+        let client = crate::ClientBuilder::default()
+            .addrs(["https://127.0.0.1:1"])
+            .ca_cert(old[0].clone())
+            .reload_ca_from(&files[0])
+            .client_cert(old[1].clone())
+            .reload_client_cert_from([&files[1]])
+            .build()
+            .unwrap();
+        for (good, bad, is_deleted) in [(0, 1, false), (1, 0, false), (0, 1, true), (1, 0, true)] {
+            let mut pools = CurrentPools::new(client.pools.settings.clone()).unwrap();
+            std::fs::write(&files[good], &new[good]).unwrap();
+            std::fs::write(&files[bad], "damaged").unwrap();
+            if is_deleted {
+                std::fs::remove_file(&files[bad]).unwrap();
+            }
+            assert!(pools.reload().is_err());
+            let used = [
+                pools.settings.ca_pem.unwrap(),
+                pools.settings.client_pem.unwrap().to_vec(),
+            ];
+            assert!(
+                used[good].starts_with(new[good].as_bytes()),
+                "{good} {is_deleted}"
+            );
+            assert!(
+                used[bad].starts_with(old[bad].as_bytes()),
+                "{bad} {is_deleted}"
+            );
+        }
     }
 }

@@ -48,30 +48,29 @@ impl TlsFiles {
     }
 }
 
-/// The settings with the present content of their files; `None` if that is unchanged.
-pub(crate) fn reloaded(old: &HttpSettings) -> io::Result<Option<HttpSettings>> {
+fn differs(new: &[u8], old: Option<&Vec<u8>>) -> bool {
     let is_visible = |byte: &&u8| byte.is_ascii_graphic();
-    let differs = |new: &[u8], old: Option<&Vec<u8>>| {
-        new.iter()
-            .filter(is_visible)
-            .ne(old.into_iter().flatten().filter(is_visible))
-    };
-    let ca_pem = old
-        .files
-        .read(old.files.authority.as_slice())?
-        .filter(|new| differs(new, old.ca_pem.as_ref()));
-    // A key that was deleted after the start must not keep a retired CA trusted.
-    let client_pem = match old.files.read(&old.files.identity) {
-        Err(_) if ca_pem.is_some() => None,
-        read => read?.filter(|new| differs(new, old.client_pem.as_deref())),
-    };
-    Ok(
-        (ca_pem.is_some() || client_pem.is_some()).then(|| HttpSettings {
-            ca_pem: ca_pem
-                .map(|pem| pem.to_vec())
-                .or_else(|| old.ca_pem.clone()),
-            client_pem: client_pem.or_else(|| old.client_pem.clone()),
-            ..old.clone()
-        }),
-    )
+    new.iter()
+        .filter(is_visible)
+        .ne(old.into_iter().flatten().filter(is_visible))
+}
+
+/// The settings with the present CA; `None` if it is unchanged.
+pub(crate) fn reloaded_ca(old: &HttpSettings) -> io::Result<Option<HttpSettings>> {
+    let pem = old.files.read(old.files.authority.as_slice())?;
+    let changed = pem.filter(|new| differs(new, old.ca_pem.as_ref()));
+    Ok(changed.map(|pem| HttpSettings {
+        ca_pem: Some(pem.to_vec()),
+        ..old.clone()
+    }))
+}
+
+/// The settings with the present client certificate; `None` if it is unchanged.
+pub(crate) fn reloaded_identity(old: &HttpSettings) -> io::Result<Option<HttpSettings>> {
+    let pem = old.files.read(&old.files.identity)?;
+    let changed = pem.filter(|new| differs(new, old.client_pem.as_deref()));
+    Ok(changed.map(|pem| HttpSettings {
+        client_pem: Some(pem),
+        ..old.clone()
+    }))
 }
