@@ -87,6 +87,8 @@ async fn each_event_is_sent_once_while_sealed_and_past_a_broken_node() {
     terminal.run("ceremony test-webhook").await;
     let broken = format!("ceremony test-webhook --addr {}", cluster.nodes[0].api);
     terminal.fails(&broken, "status 404").await;
+    fs::write(cluster.dir().join("hook-1"), "canary, not a URL").unwrap();
+    terminal.fails(&broken, "must contain one URL").await;
     terminal
         .fails("operator check", "Node 1 cannot call the key holders")
         .await;

@@ -4,10 +4,10 @@ use super::custody::Roster;
 use serde_json::{Value as Json, json};
 use std::time::Duration;
 
-/// How long an event must last. Nodes learn of each other's seals within this time.
-const SETTLE_TIME: Duration = Duration::from_secs(3);
-/// How long an event must last that usually ends by itself: a start with auto-unseal, or the first proofs.
-const PATIENT_TIME: Duration = Duration::from_secs(30);
+/// Debounce time of an event. Nodes learn of each other's seals within this time.
+const DEBOUNCE: Duration = Duration::from_secs(3);
+/// Grace period for a start with auto-unseal, and for the first proofs of custody.
+const GRACE_PERIOD: Duration = Duration::from_secs(30);
 pub(super) const WEEK: Duration = Duration::from_hours(7 * 24);
 pub(super) const SEALED: &str = "sealed";
 pub(super) const UNSEALED: &str = "unsealed";
@@ -63,7 +63,7 @@ impl HolderCall {
         Self {
             key,
             text,
-            delay: SETTLE_TIME,
+            delay: DEBOUNCE,
             repeat: Duration::from_hours(24),
         }
     }
@@ -102,9 +102,9 @@ impl HolderCall {
         );
         Self {
             delay: if is_automatic && pending["cause"] == "start" {
-                PATIENT_TIME
+                GRACE_PERIOD
             } else {
-                SETTLE_TIME
+                DEBOUNCE
             },
             ..Self::new(format!("{SEALED}/{last_seal}/{is_outage}"), text)
         }
@@ -158,13 +158,13 @@ impl HolderCall {
             "Of {count} key holders, {any} must prove custody, and {recovery} must do so with their recovery key or key file."
         );
         (any + recovery > 0).then(|| Self {
-            delay: PATIENT_TIME,
+            delay: GRACE_PERIOD,
             repeat: WEEK,
             ..Self::new("proof-due".to_owned(), text)
         })
     }
 
-    /// Slack and Mattermost show `text`, and ignore the rest.
+    /// `text` is the message in the format of Slack and Mattermost.
     pub(super) fn body(&self, cluster: &str, address: Option<&str>) -> Json {
         // A host without keys can change the name. As code, it becomes neither a link nor a mention.
         let cluster = cluster.replace(|c: char| !c.is_alphanumeric() && !" -_.".contains(c), "?");

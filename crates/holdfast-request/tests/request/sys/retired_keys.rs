@@ -2,7 +2,7 @@
 
 use super::ceremonies::{Holders, texts};
 use super::snapshots::save;
-use crate::fixture::{Delete, expect_denied, expect_ok};
+use crate::fixture::{Delete, expect_denied, expect_ok, expect_text};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_barrier::snapshot::OpenSnapshot;
@@ -171,4 +171,15 @@ async fn batch_token_with_the_root_policy_is_refused() {
             is_accepted
         );
     }
+}
+
+#[tokio::test]
+async fn batch_keys_are_not_reported_erased_before_the_verification() {
+    let holders = Holders::open().await;
+    holders.rekey(&holders.shares, true).await;
+    let erased = holders
+        .node
+        .delete(&holders.root, "sys/rotate/retired/batch-keys")
+        .await;
+    expect_text(erased, "the last rekey is unfinished");
 }

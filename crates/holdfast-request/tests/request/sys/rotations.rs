@@ -169,3 +169,21 @@ async fn rotations_need_sudo_in_the_root_namespace() {
         cluster.post(path, body).await;
     }
 }
+
+#[tokio::test]
+async fn finished_rotation_names_the_node_that_has_not_confirmed() {
+    let cluster = members::cluster().await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    let unconfirmed = async || {
+        let status = node.data(root, "sys/restore/status").await;
+        status["ca_unconfirmed_nodes"]
+            .as_array()
+            .map_or(0, Vec::len)
+    };
+    for step in ["prepare", "switch", "finish"] {
+        node.post(root, CA, json!({ "step": step })).await;
+        assert_eq!(unconfirmed().await, 1, "{step}");
+        node.0.follow_ca(&mut AnyFiles).await.unwrap();
+        assert_eq!(unconfirmed().await, 0, "{step}");
+    }
+}
