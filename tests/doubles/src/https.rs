@@ -48,14 +48,16 @@ pub async fn serve(
                 let Ok(mut stream) = acceptor.accept(stream).await else {
                     return;
                 };
-                let received = receive(&mut stream).await;
+                let Some(received) = receive(&mut stream).await else {
+                    return;
+                };
                 let (status, body) = answer(&url, &received);
                 let body = body.to_string();
                 let length = body.len();
                 let text = format!(
                     "HTTP/1.1 {status} x\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}"
                 );
-                stream.write_all(text.as_bytes()).await.unwrap();
+                let _client_left = stream.write_all(text.as_bytes()).await;
                 stream.shutdown().await.ok();
             });
         }
@@ -75,19 +77,22 @@ pub async fn serve_plain(
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
-            let received = receive(&mut stream).await;
+            let Some(received) = receive(&mut stream).await else {
+                continue;
+            };
             let (status, headers, body) = answer(&received);
             let length = body.len();
             let text = format!(
                 "HTTP/1.1 {status} x\r\nConnection: close\r\n{headers}Content-Length: {length}\r\n\r\n{body}"
             );
-            stream.write_all(text.as_bytes()).await.unwrap();
+            let _client_left = stream.write_all(text.as_bytes()).await;
         }
     });
     url
 }
 
-async fn receive(stream: &mut (impl AsyncReadExt + Unpin)) -> Received {
+/// `None` if the client leaves first, as a node that a test kills does.
+async fn receive(stream: &mut (impl AsyncReadExt + Unpin)) -> Option<Received> {
     let mut text = String::new();
     loop {
         if let Some((head, body)) = text.split_once("\r\n\r\n") {
@@ -98,16 +103,19 @@ async fn receive(stream: &mut (impl AsyncReadExt + Unpin)) -> Received {
                 is_length.then(|| value.parse::<usize>().unwrap())
             });
             if body.len() >= length.unwrap_or(0) {
-                return Received {
+                return Some(Received {
                     line: line.trim_end_matches(" HTTP/1.1").to_owned(),
                     headers: headers.to_owned(),
                     body: body.to_owned(),
-                };
+                });
             }
         }
         let mut buffer = [0; 4096];
-        let count = stream.read(&mut buffer).await.unwrap();
-        assert!(count > 0, "the request ended early");
+        let count = stream
+            .read(&mut buffer)
+            .await
+            .ok()
+            .filter(|count| *count > 0)?;
         text.push_str(std::str::from_utf8(&buffer[..count]).unwrap());
     }
 }

@@ -31,6 +31,8 @@ async fn changed_key_is_followed_or_reported() {
         None => (400, "", r#"{"__type":"AccessDeniedException"}"#.to_owned()),
     })
     .await;
+    // The double must outlive a node that is killed during a request.
+    drop(std::net::TcpStream::connect(url.trim_start_matches("http://")).unwrap());
     let mut cluster = Cluster::configured(1);
     let node = cluster.node(1);
     let credentials = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
