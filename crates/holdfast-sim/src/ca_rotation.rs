@@ -29,6 +29,7 @@ pub(crate) const KINDS: [&str; 6] = [
 ];
 const ROUTE: &str = "sys/rotate/ca";
 const PAUSE: Duration = Duration::from_millis(300);
+const SAVE_TIME: Duration = Duration::from_secs(10);
 const RECOVERY_TIME: Duration = Duration::from_secs(120);
 
 /// Ed25519 signatures need no random numbers.
@@ -177,12 +178,11 @@ pub(crate) async fn check(cluster: &Cluster) -> Result<(), String> {
     if let Some(split) = course.cluster.reported(CHECKER).into_iter().next() {
         return Err(split);
     }
-    let last = result
+    let (last, files) = result
         .and(last)
         .map_err(|_| "a restore or the rotation does not end after the faults")?;
     let wanted = NodeFiles::of(last["ca_pem"].as_str().unwrap_or_default());
-    let is_done =
-        wanted.issuer != retired && course.files.lock().values().all(|own| *own == wanted);
+    let is_done = wanted.issuer != retired && files.values().all(|own| *own == wanted);
     is_done.then_some(()).ok_or_else(|| {
         "the rotation is reported as finished, but a node has a retired CA".to_owned()
     })
@@ -269,7 +269,8 @@ impl RotationCourse {
                 .into_iter()
                 .for_each(|node| node.process.pause()),
             38..40 => cluster.kill_all(),
-            40..46 => drop(operator.save().await),
+            // The node may be paused until a later step.
+            40..46 => drop(timeout(SAVE_TIME, operator.save()).await),
             46..48 => {
                 let before = cluster.operator.restores().len();
                 self.heal().await;
@@ -313,10 +314,9 @@ impl RotationCourse {
         }
     }
 
-    async fn complete(&self, operator: &Operator) -> Json {
-        self.heal().await;
-        // Until requests that a paused node has held back are over.
-        sleep(Duration::from_secs(10)).await;
+    /// Returns the last status, and the files between two reads of it: a paused node may have held back another step.
+    async fn complete(&self, operator: &Operator) -> (Json, BTreeMap<u64, NodeFiles>) {
+        let mut finished = None;
         loop {
             self.heal().await;
             sleep(PAUSE).await;
@@ -330,7 +330,12 @@ impl RotationCourse {
                 .unwrap_or_default();
             let step = match status["phase"].as_str() {
                 _ if status["waiting_for"] != json!({}) => continue,
-                Some("finished") => return status,
+                Some("finished") => {
+                    match finished.replace((status.clone(), self.files.lock().clone())) {
+                        Some(earlier) if earlier.0 == status => return earlier,
+                        _ => continue,
+                    }
+                }
                 Some("switched") => "finish",
                 Some("prepared" | "rolling-back") => "switch",
                 _ => "prepare",
