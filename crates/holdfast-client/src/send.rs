@@ -32,14 +32,15 @@ pub(crate) struct Raw {
 }
 
 impl Raw {
+    fn says(&self, words: &[u8]) -> bool {
+        self.bytes.len() < 1024 && self.bytes.windows(words.len()).any(|part| part == words)
+    }
+
     fn tried(&self) -> Tried {
-        let says = |words: &[u8]| {
-            self.bytes.len() < 1024 && self.bytes.windows(words.len()).any(|part| part == words)
-        };
         match self.status {
-            503 if says(b"is sealed") || says(b"not initialized") => Tried::Sealed,
+            503 if self.says(b"is sealed") || self.says(b"not initialized") => Tried::Sealed,
             // A standby of Vault during an election.
-            500 if says(b"active cluster node not found") => Tried::Sealed,
+            500 if self.says(b"active cluster node not found") => Tried::Sealed,
             // A load balancer's own error page.
             502 | 504 if !self.bytes.starts_with(b"{") => Tried::Lost,
             status => Tried::Status(status, retry_after(&self.headers)),
@@ -69,7 +70,14 @@ impl Ended {
     /// The attempt to report. That other nodes are down must not hide an answer, and no refusal that precedes the
     /// evaluation must hide that a write may have been carried out.
     fn or(self, earlier: Option<Self>, writes: bool) -> Self {
+        let is_replay = |raw: &Raw| raw.says(br#"challenge\": was used before"#);
         match (earlier, self.tried) {
+            // The earlier attempt has used up a key holder's challenge, and has the cause.
+            (Some(earlier), Tried::Status(400, _))
+                if self.outcome.as_ref().is_ok_and(is_replay) =>
+            {
+                earlier
+            }
             (_, Tried::Status(..=400, _)) => self,
             (Some(earlier), _) if writes && earlier.tried.is_uncertain() => earlier,
             (Some(earlier), Tried::NotSent | Tried::Mismatched)
