@@ -92,8 +92,9 @@ function wayOut(pending) {
   const { fingerprint, own, ceremony: { kind, nodes } } = pending;
   /** @param {"cancel" | "withdraw"} action @param {string} label */
   const button = (action, label) => element("button", { className: "bad wide", onclick: handler(() => act(action, kind, { fingerprint, nodes })) }, label);
-  if (own) return button("cancel", "Cancel my proposal");
-  if (hasApproved(pending) && kind !== "verify-shares" && kind !== "recover") return button("withdraw", "Withdraw my approval");
+  const withdraw = hasApproved(pending) && kind !== "verify-shares" && kind !== "recover" ? button("withdraw", "Withdraw my approval") : "";
+  if (own) return element("div", {}, button("cancel", "Cancel my proposal"), withdraw);
+  if (withdraw) return withdraw;
   return element("p", {}, "Do not approve it. Call your operator and the other holders now: one holder cannot cancel it.");
 }
 

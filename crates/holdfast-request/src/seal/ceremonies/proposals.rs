@@ -8,12 +8,15 @@ use super::{commit_ceremony, not_contributed, refused_share};
 use crate::base::Base;
 use crate::base::request::{Request, authenticate};
 use holdfast_barrier::{
-    Ceremony, CeremonyKind, Completed, FormatGate, KeyHolder, Participant, Txn, TxnError,
+    Ceremony, CeremonyKind, Completed, FormatGate, KeyHolder, Participant, Task, Txn, TxnError,
     Verification, discard_next_shares,
 };
 use holdfast_contract::{Fields, Refusal, Reply};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
+
+const UNKNOWN_NONCE: &str =
+    "the nonce was not that of a pending ceremony; without named key holders, it need not be";
 
 /// Whether the rules for named holders apply to the active set.
 pub(super) fn has_proposals(txn: &mut Txn) -> Result<bool, TxnError> {
@@ -84,6 +87,31 @@ impl CeremonyActor {
         Ok(())
     }
 
+    /// Otherwise a key could propose its own removal, and discard the approvals of those who join it.
+    fn check_not_a_veto(&self, base: &Base, txn: &mut Txn, own: &Ceremony) -> Result<(), Refusal> {
+        let (Some(holder), Task::Rekey(new)) = (&self.holder, &own.task) else {
+            return Ok(());
+        };
+        let custody = txn.custody()?;
+        let is_of_another = |one: &Participant| {
+            let known = one
+                .set
+                .and_then(|set| custody.of(set, one.share)?.holder.as_ref());
+            known.is_none_or(|(other, _)| !own.is_proposal_of(other))
+        };
+        if !new.fingerprints.contains(&holder.fingerprint)
+            && base
+                .barrier
+                .ceremony_participants(own)
+                .iter()
+                .any(is_of_another)
+        {
+            let text = "this rekey removes your keys, and another holder has approved it, so only a token with sudo can cancel it. You can still withdraw your approval";
+            return Err(Refusal::Invalid(text.to_owned()));
+        }
+        Ok(())
+    }
+
     pub(super) fn start(self, txn: &mut Txn, ceremony: Ceremony) -> Result<Ceremony, Refusal> {
         let ceremony = Ceremony {
             proposer: self.holder,
@@ -141,36 +169,53 @@ pub(super) async fn cancel(
     let nonce = fields.text("nonce").filter(|nonce| !nonce.is_empty());
     let mut warning = None;
     commit_ceremony(base, |txn| {
-let actor = CeremonyActor::of(base, txn, fields, request)?;
-let mut open = Ceremony::open(txn, kind)?;
-let mut verification = Verification::find(txn)?.filter(|one| one.required && kind == CeremonyKind::Rekey);
-if let Some(nonce) = nonce {
-if open.iter().map(|one| one.nonce()).chain(verification.iter().map(|one| one.nonce())).any(|id| id == nonce) {
-open.retain(|one| one.nonce() == nonce);
-verification.take_if(|one| one.nonce() != nonce);
-} else if actor.has_proposals {
-return Err(Refusal::field("nonce", "is not that of a pending ceremony, so nothing was cancelled"));
-} else {
-warning = Some("the nonce was not that of a pending ceremony; without named key holders, it need not be");
-}
-}
-let pending = open.len() + usize::from(verification.is_some());
-open.retain(|one| !actor.is_single_key() || actor.holder.as_ref().is_some_and(|holder| one.is_proposal_of(holder)));
-for one in &open {
-one.end(txn)?;
-actor.record_end(txn, &describe(one), "cancelled")?;
-}
-if open.is_empty() && pending > 0 {
-actor.check_may_undo_others()?;
-if let Some(one) = verification {
-discard_next_shares(&mut txn.key_admin())?;
-actor.record_end(txn, &describe_verification(&one), "cancelled")?;
-}
-} else if pending > open.len() {
-warning = Some("other ceremonies are still pending; sys/ceremonies lists them");
-}
-Ok(())
-}).await?;
+        let actor = CeremonyActor::of(base, txn, fields, request)?;
+        let mut open = Ceremony::open(txn, kind)?;
+        let mut verification =
+            Verification::find(txn)?.filter(|one| one.required && kind == CeremonyKind::Rekey);
+        if let Some(nonce) = nonce {
+            if open
+                .iter()
+                .map(|one| one.nonce())
+                .chain(verification.iter().map(|one| one.nonce()))
+                .any(|id| id == nonce)
+            {
+                open.retain(|one| one.nonce() == nonce);
+                verification.take_if(|one| one.nonce() != nonce);
+            } else if actor.has_proposals {
+                return Err(Refusal::field(
+                    "nonce",
+                    "is not that of a pending ceremony, so nothing was cancelled",
+                ));
+            } else {
+                warning = Some(UNKNOWN_NONCE);
+            }
+        }
+        let pending = open.len() + usize::from(verification.is_some());
+        open.retain(|one| {
+            !actor.is_single_key()
+                || actor
+                    .holder
+                    .as_ref()
+                    .is_some_and(|holder| one.is_proposal_of(holder))
+        });
+        for one in &open {
+            actor.check_not_a_veto(base, txn, one)?;
+            one.end(txn)?;
+            actor.record_end(txn, &describe(one), "cancelled")?;
+        }
+        if open.is_empty() && pending > 0 {
+            actor.check_may_undo_others()?;
+            if let Some(one) = verification {
+                discard_next_shares(&mut txn.key_admin())?;
+                actor.record_end(txn, &describe_verification(&one), "cancelled")?;
+            }
+        } else if pending > open.len() {
+            warning = Some("other ceremonies are still pending; sys/ceremonies lists them");
+        }
+        Ok(())
+    })
+    .await?;
     Ok(warning.into_iter().fold(Reply::none(), Reply::warn))
 }
 
