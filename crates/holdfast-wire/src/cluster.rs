@@ -100,7 +100,7 @@ pub struct ScheduleStatus {
 /// `sys/storage/raft/snapshot-auto/probe/NAME`.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct SnapshotProbe {
-    /// Empty if the start of the newest snapshot can be read.
+    /// Empty if no damage was found in the newest snapshot.
     pub error: String,
     /// Only for a continuous backup.
     pub archive: Option<ArchiveProbe>,

@@ -5,6 +5,7 @@
 )]
 
 mod compromise;
+mod custody;
 mod model;
 mod shares;
 mod terminal;

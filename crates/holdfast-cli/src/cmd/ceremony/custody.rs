@@ -135,7 +135,7 @@ fn show(session: &Session, list: &Json) -> Result<(), Failure> {
         .map(plain_text)
         .collect();
     let answer = if opens {
-        "Yes, if its file is intact, which `holdfast operator check` tests".to_owned()
+        "Yes, if its file is intact, which `holdfast operator check` tests up to 4 MiB, and a restore drill at any size".to_owned()
     } else {
         format!("NOT PROVEN: {}", obstacles.join("; "))
     };

@@ -7,8 +7,9 @@ use crate::base::Base;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
-use holdfast_barrier::Barrier;
 use holdfast_barrier::snapshot::continuous::{SEGMENT_BYTES_MAX, SegmentName};
+use holdfast_barrier::snapshot::{Snapshot, SnapshotError, SnapshotHeader, SnapshotReader};
+use holdfast_barrier::{Barrier, FormatGate};
 use holdfast_connectors::aws::s3::Bucket;
 use holdfast_contract::{Fields, Purpose, Refusal, Reply};
 use holdfast_types::{NamespaceId, NodeId};
@@ -33,6 +34,8 @@ const LIST_AFTER: char = '\0';
 const TAIL: u64 = u64::MAX;
 const TAIL_BYTES: u64 = 1024;
 const MOVED: &str = "the destination of the schedule has changed; save a new snapshot";
+/// Maximum size in bytes of a scheduled snapshot that `operator check` reads whole. Of a larger one, it reads this much and the end.
+const PROBED_BYTES_MAX: usize = 4 * 1024 * 1024;
 const PROBE_TIME: Duration = Duration::from_secs(10);
 
 /// A file or a folder that a schedule has saved.
@@ -45,13 +48,45 @@ pub(super) struct SavedFile {
 }
 
 impl SavedFile {
-    async fn probe(&self, base: &Base) -> Result<(), String> {
+    async fn checked_header(&self, reads_tail: bool) -> Result<SnapshotHeader, String> {
+        let mut bytes = Vec::new();
+        while bytes.len() < PROBED_BYTES_MAX
+            && let part = self.part(bytes.len() as u64).await?
+            && !part.is_empty()
+        {
+            bytes.extend(part);
+        }
+        let header = match Snapshot::check(&*bytes) {
+            Err(SnapshotError::Truncated) if bytes.len() >= PROBED_BYTES_MAX => {
+                if reads_tail {
+                    bytes.extend(self.tail().await?);
+                    Snapshot::peek(io::Cursor::new(bytes)).map(|(header, _)| header)
+                } else {
+                    SnapshotReader::open(&*bytes).map(|reader| reader.header().clone())
+                }
+            }
+            checked => checked.map(|snapshot| snapshot.header),
+        };
+        header.map_err(|why| why.to_string())
+    }
+
+    /// Checks that this is a snapshot of the cluster, from this time or later.
+    async fn probe(&self, base: &Base, time_ms: u64) -> Result<(), String> {
+        // Peers of earlier releases cannot send the end of a file.
+        let reads_tail = base
+            .begin_local()
+            .and_then(|txn| Ok(txn.supports(FormatGate::CONTINUOUS_BACKUP)?))
+            .map_err(|why| why.to_string())?;
+        let config = base.barrier.config().map_err(|why| why.to_string())?;
+        let cluster = config.map(|config| config.cluster);
         let read = base
             .asker(NamespaceId::ROOT, Purpose::Other)
-            .scope(self.part(0));
+            .scope(self.checked_header(reads_tail));
         let why = match tokio::time::timeout(PROBE_TIME, Box::pin(read)).await {
-            Ok(Ok(start)) if start.is_empty() => "it is empty".to_owned(),
-            Ok(Ok(_)) => return Ok(()),
+            Ok(Ok(found)) if found.time_ms >= time_ms && Some(found.cluster) == cluster => {
+                return Ok(());
+            }
+            Ok(Ok(_)) => "another snapshot has replaced it".to_owned(),
             Ok(Err(why)) => why,
             Err(_) => "no answer in time".to_owned(),
         };
@@ -198,22 +233,23 @@ pub(crate) async fn file_part(directory: Option<PathBuf>, question: Vec<u8>) -> 
 }
 
 impl Snapshots {
-    /// The newest snapshot of a schedule, and the URL of the one that is being saved.
-    fn saved(&self, base: &Base, name: &str) -> Result<(SavedFile, String), Refusal> {
+    /// The newest snapshot of a schedule, its time, and the URL of the one that is being saved.
+    fn saved(&self, base: &Base, name: &str) -> Result<(SavedFile, u64, String), Refusal> {
         let mut txn = base.begin_local()?;
         let status = schedule::load_status(&mut txn, name)?;
+        let saved = status.saved.ok_or(Refusal::NotFound)?;
         let file = SavedFile {
-            url: status.saved.ok_or(Refusal::NotFound)?.url,
+            url: saved.url,
             bucket: schedule::load(&mut txn, name)?.and_then(|schedule| schedule.bucket()),
             barrier: Arc::clone(&base.barrier),
             directory: self.directory.clone(),
         };
-        Ok((file, status.running_url))
+        Ok((file, saved.time_ms, status.running_url))
     }
 
     pub(crate) async fn probe_saved(&self, base: &Base, fields: &Fields) -> Result<Reply, Refusal> {
         let name = fields.text("name").unwrap_or_default();
-        let (mut file, running) = self.saved(base, name)?;
+        let (mut file, time_ms, running) = self.saved(base, name)?;
         let is_continuous = schedule::load(&mut base.begin_local()?, name)?
             .is_some_and(|schedule| schedule.continuous);
         let archive = is_continuous.then_some(async {
@@ -229,13 +265,13 @@ impl Snapshots {
                 .unwrap_or_else(|error| ArchiveProbe::Failed { error })
         });
         let (mut probed, archive) = tokio::join!(
-            file.probe(base),
+            file.probe(base, time_ms),
             futures::future::OptionFuture::from(archive)
         );
         // Retention deletes a snapshot before its successor is recorded.
         if probed.is_err() && !running.is_empty() {
             file.url = running;
-            probed = file.probe(base).await.or(probed);
+            probed = file.probe(base, time_ms).await.or(probed);
         }
         let error = probed.err().unwrap_or_default();
         Ok(Reply::json(json!(SnapshotProbe { error, archive })))
@@ -248,7 +284,7 @@ impl Snapshots {
         fields: &Fields,
     ) -> Result<Reply, Refusal> {
         let turn = self.turn_to_send()?;
-        let (file, _) = self.saved(base, name)?;
+        let (file, ..) = self.saved(base, name)?;
         let asker = base.asker(NamespaceId::ROOT, Purpose::Other);
         let mut source = match fields.boolean("archive") == Some(true) {
             true => asker

@@ -26,7 +26,7 @@ pub(crate) static NODE_ROUTES: &[Route] = &[
     .guard(Guard::Sudo),
     Route::new(
         "storage/raft/snapshot-auto/probe/{name}",
-        "Checks that the newest snapshot of a schedule still exists, by reading its start. For a continuous backup, it also finds the last point that can be restored, and the lag.",
+        "Checks that the newest snapshot of a schedule is intact; of one above 4 MiB, only the start and the end. For a continuous backup, it also finds the last point that can be restored, and the lag.",
         &[super::schedule::NAME],
         &[Method::node(Operation::Read, NodeAction::ProbeSnapshot)],
     )
