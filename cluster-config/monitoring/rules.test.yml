@@ -503,11 +503,14 @@ tests:
       - { series: 'holdfast_key_holders_wanted{cluster="c", instance="a"}', values: '4x90' }
       - { series: 'holdfast_key_holders_proven{cluster="enough", instance="b"}', values: '4x90' }
       - { series: 'holdfast_key_holders_wanted{cluster="enough", instance="b"}', values: '4x90' }
+      - { series: 'holdfast_key_holders_recovery_missing{cluster="enough", instance="b"}', values: '0x90' }
+      - { series: 'holdfast_key_holders_recovery_missing{cluster="passkeys", instance="c"}', values: '1x90' }
     promql_expr_test:
       - expr: group by (cluster) (ALERTS{alertstate="firing", alertname="HoldfastKeyHoldersOverdue"})
         eval_time: 85m
         exp_samples:
           - { labels: '{cluster="c"}', value: 1 }
+          - { labels: '{cluster="passkeys"}', value: 1 }
   - name: HoldfastSecretsOverdue
     interval: 1m
     input_series:

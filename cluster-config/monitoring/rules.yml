@@ -334,11 +334,12 @@ groups:
       - alert: HoldfastKeyHoldersOverdue
         expr: >-
           max by (cluster) (holdfast_key_holders_proven < holdfast_key_holders_wanted)
+          or max by (cluster) (holdfast_key_holders_recovery_missing > 0)
         for: 1h
         labels:
           severity: ticket
         annotations:
-          summary: "Only {{ $value }} key holders of {{ $labels.cluster }} have recently proved custody"
+          summary: "Too few key holders of {{ $labels.cluster }} have recently proved custody"
           runbook: "docs/operations/runbooks.md#holdfastkeyholdersoverdue"
       - alert: HoldfastSecretsOverdue
         expr: >-

@@ -132,6 +132,7 @@ fn key_holders(sheet: &mut Sheet, base: &Base) {
     let txn = base.barrier.begin_local().ok();
     let txn = txn.filter(|txn| txn.supports(holdfast_barrier::FormatGate::KEY_HOLDERS) == Ok(true));
     let roster = txn.and_then(|mut txn| Roster::of(&mut txn).ok());
+    let missing = roster.as_ref().map(Roster::missing_recovery_proofs);
     let (proven, wanted) = roster.map(|roster| roster.proven()).unzip();
     let plain = |count| (Vec::new(), count);
     let help =
@@ -139,6 +140,13 @@ fn key_holders(sheet: &mut Sheet, base: &Base) {
     sheet.numbers("key_holders_proven", help, None, proven.map(plain));
     let help = "Key holders who should have: the threshold plus one, or all if there are no more";
     sheet.numbers("key_holders_wanted", help, None, wanted.map(plain));
+    let help = "Further key holders who must prove their recovery key, key file or share, so that a threshold has in the last 365 days";
+    sheet.numbers(
+        "key_holders_recovery_missing",
+        help,
+        None,
+        missing.map(plain),
+    );
 }
 
 fn raft(sheet: &mut Sheet, barrier: &Barrier, status: &ReplicaStatus) {
@@ -402,8 +410,12 @@ fn stored(sheet: &mut Sheet, barrier: &Barrier) {
             .clone()
             .filter_map(|one| Some((label("schedule", &one.schedule), seconds(one.lag_ms?)))),
     );
-    sheet.counters("continuous_backup_gaps", "Number of times that a continuous backup could not continue, and began again with a new base snapshot",
-archives.map(|one| (label("schedule", &one.schedule), one.gaps)));
+    let help = "Number of times that a continuous backup could not continue, and began again with a new base snapshot";
+    sheet.counters(
+        "continuous_backup_gaps",
+        help,
+        archives.map(|one| (label("schedule", &one.schedule), one.gaps)),
+    );
     sheet.seconds(
         "expiry_overdue",
         "How long the oldest expired item has waited for the leader to process it",

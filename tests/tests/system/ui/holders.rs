@@ -418,13 +418,22 @@ async fn finish_after_a_seal(root: &Http, [alice, bob, carol, lost]: [&Phone; 4]
         .await;
     lost.browser.open(&lost.page).await;
     lost.expect("#passkey", "no key holder").await;
+    prove_recovery_keys(root, bob, [alice, carol]).await;
+}
+
+async fn prove_recovery_keys(root: &Http, bob: &Phone, others: [&Phone; 2]) {
     root.post(
         "sys/storage/raft/snapshot-auto/config/daily",
         json!({ "interval": "24h" }),
     )
     .await
     .expect(204);
-    for phone in [&alice, &carol] {
+    for (phone, missing) in others.into_iter().zip([2, 1]) {
+        let metrics = root.get("sys/metrics?format=prometheus").await.text;
+        assert!(
+            metrics.contains(&format!("recovery_missing{{}} {missing}")),
+            "{metrics}"
+        );
         bob.browser
             .wait_for("#custody .notice.warn", "recovery key")
             .await;

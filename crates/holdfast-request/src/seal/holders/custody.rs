@@ -116,6 +116,11 @@ impl Roster {
             .count() as u64
     }
 
+    pub(crate) fn missing_recovery_proofs(&self) -> u64 {
+        u64::from(self.config.active.shares.threshold())
+            .saturating_sub(self.proven_without_passkey())
+    }
+
     fn backup_access(&self) -> BackupAccess {
         let (recovery_keys, threshold) = (
             self.proven_without_passkey(),

@@ -19,6 +19,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 const INTERVAL: Duration = Duration::from_secs(1);
+const FAILED_ROUNDS_PER_WARNING: u32 = 30;
 /// How much later than the member before it a node sends.
 const TURN: Duration = Duration::from_secs(2);
 /// Maximum time of one request to the key holders' webhook. After a failure, a node waits three times as long, and
@@ -159,10 +160,17 @@ pub(crate) async fn run(host: &dyn CeremonyHost) {
         due: BTreeMap::new(),
         owes_all_clear: false,
     };
+    let mut failed_rounds = 0;
     loop {
         tokio::time::sleep(INTERVAL).await;
-        if let Err(error) = Box::pin(caller.round()).await {
-            tracing::debug!(%error, "cannot tell what waits for key holders");
+        let Err(error) = Box::pin(caller.round()).await else {
+            failed_rounds = 0;
+            continue;
+        };
+        // A seal can make one round fail.
+        failed_rounds = (failed_rounds + 1) % FAILED_ROUNDS_PER_WARNING;
+        if failed_rounds == 0 {
+            tracing::warn!(%error, "cannot read the ceremonies, so this node calls no key holders");
         }
     }
 }
