@@ -144,7 +144,7 @@ impl Core {
             NodeAction::LoadSnapshot { force } => {
                 snapshots.load_snapshot(base, client, force).await
             }
-            NodeAction::SnapshotContents => contents::list(snapshots, barrier, client).await,
+            NodeAction::SnapshotContents => contents::list(snapshots, base, client).await,
             NodeAction::PreviewRestore => Box::pin(snapshots.preview_restore(base, client)).await,
             NodeAction::LoadedSnapshots => Ok(snapshots.loaded_snapshots()),
             NodeAction::UnloadSnapshot => snapshots.unload_snapshot(fields),

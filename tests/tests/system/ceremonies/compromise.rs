@@ -31,7 +31,7 @@ fn configure_seal(machine: &Machine, name: &str, byte: &str) {
     );
 }
 
-/// Writes and reads at each address, on new connections and without retries, until the work is done.
+/// Eight clients write and read at all addresses, on new connections and without retries, until the work is done.
 async fn without_a_failed_request(
     addresses: &[String],
     ca: &Path,
@@ -41,6 +41,8 @@ async fn without_a_failed_request(
     let is_done = &Cell::new(false);
     let clients = addresses
         .iter()
+        .cycle()
+        .take(8)
         .enumerate()
         .map(|(at, address)| async move {
             let mut count = 0;
@@ -239,13 +241,29 @@ async fn rotate(operator: &Terminal, sealed: &Machine, share: &str) {
         .fails("operator rotate-ca switch", "it is sealed")
         .await;
     operator.fails("cluster invite", "is being rotated").await;
+    operator
+        .fails("operator rotate-ca rollback --wait 1s", "it is sealed")
+        .await;
+    assert_eq!(
+        operator.json("read sys/rotate/ca").await["data"]["phase"],
+        "rolled-back"
+    );
+    operator.fails("operator check", "CA is unfinished").await;
     sealed.unseal(share).await;
     for step in [
-        "prepare", "switch", "rollback", "prepare", "switch", "switch", "finish", "finish",
+        "rollback", "prepare", "switch", "rollback", "prepare", "switch", "switch", "finish",
+        "finish",
     ] {
         operator.run(&format!("operator rotate-ca {step}")).await;
     }
     operator.run("operator rotate --audit-key").await;
+    operator.run("operator snapshot save current.snap").await;
+    for (name, is_retired) in [("stolen", true), ("current", false)] {
+        let shown = operator
+            .json(&format!("operator snapshot inspect {name}.snap --contents"))
+            .await;
+        assert_eq!(shown["retired_audit_key"], is_retired);
+    }
     operator.run("operator auto-unseal add new-seal").await;
     operator.run("operator snapshot save later.snap").await;
     operator.run("ceremony transcript --out genuine").await;
@@ -303,16 +321,7 @@ async fn own_ca_is_replaced_without_a_restart_or_a_failed_request() {
     operator
         .fails("operator rotate-ca prepare", "Rotating your own CA")
         .await;
-    let config: toml::Table = fs::read_to_string(&cluster.nodes[0].config)
-        .unwrap()
-        .parse()
-        .unwrap();
-    let name = config["cluster"]["name"].as_str().unwrap();
-    operator
-        .run(&format!(
-            "cluster certs --name {name} --nodes 3 --host 127.0.0.1 --out new"
-        ))
-        .await;
+    create_own_ca(&cluster, &operator).await;
     let both = ["new/ca.pem", "certs/ca.pem"].map(|name| fs::read(home.join(name)).unwrap());
     fs::write(home.join("both.pem"), both.concat()).unwrap();
     let counts = |text: &str| log_counts(&cluster, text);
@@ -360,6 +369,48 @@ async fn own_ca_is_replaced_without_a_restart_or_a_failed_request() {
             .await
             .is_err()
     );
+}
+
+#[tokio::test]
+async fn check_reports_a_stored_ca_that_was_replaced_by_hand() {
+    let mut cluster = Cluster::configured(1);
+    let file = &cluster.node(1).config;
+    let config = fs::read_to_string(file).unwrap();
+    fs::write(
+        file,
+        config.replace("[peer]", "[peer]\nca_key_file = 'certs/ca.key'"),
+    )
+    .unwrap();
+    let cluster = cluster.made_ready().await;
+    let home = cluster.dir();
+    let operator = Terminal::new(home, &cluster.nodes[0].api, &cluster.keys.root_token);
+    operator.insist("read sys/cluster/authority").await;
+    let is_reported = async || {
+        operator
+            .attempt("operator check")
+            .await
+            .unwrap_err()
+            .contains("does not trust the CA")
+    };
+    assert!(!is_reported().await);
+    create_own_ca(&cluster, &operator).await;
+    for name in ["ca.pem", "node-1.pem", "node-1.key"] {
+        fs::rename(home.join("new").join(name), home.join("certs").join(name)).unwrap();
+    }
+    eventually("the finding", is_reported).await;
+}
+
+async fn create_own_ca(cluster: &Cluster, operator: &Terminal) {
+    let config: toml::Table = fs::read_to_string(&cluster.nodes[0].config)
+        .unwrap()
+        .parse()
+        .unwrap();
+    let name = config["cluster"]["name"].as_str().unwrap();
+    operator
+        .run(&format!(
+            "cluster certs --name {name} --nodes 3 --host 127.0.0.1 --out new"
+        ))
+        .await;
 }
 
 fn log_counts(cluster: &Cluster, text: &str) -> Vec<usize> {

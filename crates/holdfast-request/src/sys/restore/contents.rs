@@ -1,21 +1,23 @@
 //! Lists the namespaces, mounts and policies of a snapshot.
 
 use crate::background::retained;
+use crate::base::Base;
 use crate::cluster::snapshots::loaded::not_opened;
 use crate::cluster::snapshots::{Snapshots, blocking};
 use holdfast_access::policies;
+use holdfast_barrier::Txn;
 use holdfast_barrier::snapshot::OpenSnapshot;
-use holdfast_barrier::{Barrier, Txn};
 use holdfast_contract::{Client, Namespace, Refusal, Reply, mounts, namespaces};
 use serde_json::{Value as Json, json};
 
 pub(crate) async fn list(
     snapshots: &Snapshots,
-    barrier: &std::sync::Arc<Barrier>,
+    base: &Base,
     client: &Client,
 ) -> Result<Reply, Refusal> {
-    let file = snapshots.receive_open(barrier, client).await?;
-    let mut saved = barrier.begin_in_whole(&file).map_err(not_opened)?;
+    let file = snapshots.receive_open(&base.barrier, client).await?;
+    let mut saved = base.barrier.begin_in_whole(&file).map_err(not_opened)?;
+    let is_retired = base.begin_local()?.has_other_audit_key(&saved);
     blocking(move || {
         let mut all = namespaces::with_root(&mut saved)?;
         all.sort_by(|a, b| a.path.cmp(&b.path));
@@ -23,7 +25,7 @@ pub(crate) async fn list(
             .iter()
             .map(|namespace| Txn::unverified(&mut saved, |txn| show(&file, txn, namespace)));
         Ok(Reply::json(
-            json!({ "namespaces": shown.collect::<Result<Vec<_>, _>>()? }),
+            json!({ "namespaces": shown.collect::<Result<Vec<_>, _>>()?, "retired_audit_key": is_retired }),
         ))
     })
     .await?

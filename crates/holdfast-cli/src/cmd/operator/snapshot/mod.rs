@@ -134,9 +134,15 @@ impl Inspect {
         if !self.contents {
             return show(session, &shown);
         }
-        let namespaces =
-            upload(session, "sys/restore/contents", &file).await?["data"]["namespaces"].take();
+        let mut contents = upload(session, "sys/restore/contents", &file).await?["data"].take();
+        let [namespaces, retired] =
+            ["namespaces", "retired_audit_key"].map(|name| contents[name].take());
+        if retired == true {
+            let text = "warning: only a retired audit key authenticates this snapshot, so a thief of that key could have written it";
+            print_stderr(text);
+        }
         if session.out.is_json() {
+            shown.insert("retired_audit_key".to_owned(), retired);
             shown.insert("namespaces".to_owned(), namespaces);
             return show(session, &shown);
         }
