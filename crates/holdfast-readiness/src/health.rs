@@ -333,7 +333,7 @@ impl<'a> ClusterHealth<'a> {
                 ),
             };
             let is_about_votes = matches!(shortfall, Shortfall::Voters(_) | Shortfall::Links);
-match self.problems(nodes, is_about_votes).join("; ") {
+            match self.problems(nodes, is_about_votes).join("; ") {
                 causes if causes.is_empty() => what,
                 causes => format!("{what} ({causes})"),
             }

@@ -47,8 +47,8 @@ pub(crate) fn explain(pending: &Json) -> String {
         "generate-root" => {
             let name = pending["recipient_name"].as_str().map(one_line);
             let who = match (name, ceremony["recipient"].as_str().map(one_line)) {
-(Some(name), Some(key)) => format!("It is encrypted to {name} ({key})."),
-(Some(one), None) | (None, Some(one)) => format!("It is encrypted to {one}."),
+                (Some(name), Some(key)) => format!("It is encrypted to {name} ({key})."),
+                (Some(one), None) | (None, Some(one)) => format!("It is encrypted to {one}."),
                 (None, None) => {
                     "It is encoded with the one-time password (OTP) of the key holder who starts the ceremony."
                         .to_owned()

@@ -263,7 +263,7 @@ pub(crate) fn show(session: &Session, answer: &Json) -> Result<(), Failure> {
     let text = |name: &str| answer.get(name).and_then(Json::as_str).unwrap_or_default();
     let (otp, encoded) = (text("otp"), text("encoded_token"));
     match (otp, encoded) {
-("", "") if answer["complete"] == true => session.out.line(COLLECT),
+        ("", "") if answer["complete"] == true => session.out.line(COLLECT),
         ("", "") => show_progress(session, answer),
         // One share is enough.
         (otp, encoded) if !otp.is_empty() && !encoded.is_empty() => {

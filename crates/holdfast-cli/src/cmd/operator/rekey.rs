@@ -83,9 +83,9 @@ impl Rekey {
         let mut typed = self.shamir.typed(if is_named { &[] } else { &holders });
         typed = typed.with("--backup", "backup", self.backup.then_some(true));
         let mut plan = json!({ "ceremony": {
-    "kind": "rekey", "shares": body["secret_shares"], "threshold": body["secret_threshold"],
-    "recipients": fingerprints(&holders), "backup": self.backup, "verify": true,
-} });
+            "kind": "rekey", "shares": body["secret_shares"], "threshold": body["secret_threshold"],
+            "recipients": fingerprints(&holders), "backup": self.backup, "verify": true,
+        } });
         if let Some(key) = self.holder.key.as_ref().filter(|_| !self.status) {
             let channel = HolderChannel::open(session, key).await?;
             let list = &channel.status["holders"];
@@ -191,9 +191,9 @@ impl Rekey {
         (body["secret_shares"], body["secret_threshold"]) = (shares.into(), threshold.clone());
         body["holders"] = lines.into();
         *plan = json!({ "names": names, "current": current, "next": list["next"], "ceremony": {
-    "kind": "rekey", "shares": shares, "threshold": threshold, "named": true,
-    "recipients": recipients, "backup": self.backup, "verify": true,
-} });
+            "kind": "rekey", "shares": shares, "threshold": threshold, "named": true,
+            "recipients": recipients, "backup": self.backup, "verify": true,
+        } });
         // The share may have been entered for the list, before the rekey was shown, so the default counts too.
         let is_typed = !given.is_empty();
         let implied = (is_typed && self.shamir.threshold.is_none()).then_some(threshold);

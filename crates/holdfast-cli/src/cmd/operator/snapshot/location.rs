@@ -98,7 +98,7 @@ impl Storage {
 
 pub(super) fn no_snapshot(folder: &str) -> Failure {
     Failure::local(format!("{} names no snapshot", one_line(folder)))
-.with_hint("For a continuous backup, add --at latest or --at TIME. `holdfast operator snapshot list` shows what a folder has.")
+        .with_hint("For a continuous backup, add --at latest or --at TIME. `holdfast operator snapshot list` shows what a folder has.")
 }
 
 /// Temporary files have no name, so that nothing is left behind.
