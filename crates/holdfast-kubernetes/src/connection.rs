@@ -78,3 +78,21 @@ pub(crate) fn refresh_after(valid: Duration) -> Duration {
     // In this order, no value is too large.
     valid / 3 * 2
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_pods_get_the_changed_ca() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let connection = Connection {
+            ca_pem: Some(b"old".into()),
+            ca_file: Some(file.path().into()),
+            ..Connection::default()
+        };
+        assert_eq!(connection.current_ca_pem().unwrap(), b"old");
+        std::fs::write(&file, "new").unwrap();
+        assert_eq!(connection.current_ca_pem().unwrap().trim_ascii(), b"new");
+    }
+}

@@ -1,6 +1,7 @@
 //! Logins with client certificates over real TLS connections.
 
-use holdfast_tests::Cluster;
+use holdfast_client::Client;
+use holdfast_tests::{Cluster, eventually};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use serde_json::{Value, json};
 
@@ -56,4 +57,19 @@ async fn follower_accepts_client_certificate() {
     let renew = "auth/token/renew-self";
     assert_eq!(send(&client, renew, token).await.0, 200);
     assert_eq!(send(&stranger, renew, token).await.0, 400);
+
+    // An SDK client has an open connection when its certificate is replaced.
+    let file = cluster.dir().join("client.pem");
+    std::fs::write(&file, &stranger).expect("a file");
+    let sdk = Client::builder()
+        .addr(follower)
+        .ca_cert(ca.clone())
+        .client_cert(stranger.clone())
+        .reload_client_cert_from([&file])
+        .build()
+        .expect("a client");
+    let login = async || sdk.write("auth/cert/login", json!({})).await;
+    assert_eq!(login().await.err().and_then(|why| why.status()), Some(400));
+    std::fs::write(&file, &client).expect("a file");
+    eventually("the new certificate", async || login().await.is_ok()).await;
 }

@@ -662,4 +662,25 @@ mod tests {
         barrier.commit(txn, DEADLINE).await.unwrap();
         assert!(barrier.begin_local().is_ok());
     }
+
+    #[tokio::test]
+    async fn snapshot_that_can_carry_nothing_is_refused_after_a_rotation() {
+        let (barrier, _) = Barrier::unsealed_for_test().await;
+        barrier.carry(|_| Ok(Vec::new().into()));
+        let file: Vec<u8> = barrier
+            .snapshot()
+            .unwrap()
+            .flat_map(Result::unwrap)
+            .collect();
+        let mut snapshot = Snapshot::check(&*file).unwrap();
+        snapshot.header.recipient.clear();
+        let mut txn = barrier.begin_local().unwrap();
+        txn.key_admin().rotate_audit_key().unwrap();
+        barrier.commit(txn, DEADLINE).await.unwrap();
+        let marked = barrier
+            .mark(&snapshot, Restorer::Operator { force: true })
+            .await;
+        assert_eq!(marked.err(), Some(RestoreError::LosesRotation));
+        assert!(barrier.begin_local().is_ok());
+    }
 }

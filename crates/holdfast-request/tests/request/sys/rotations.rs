@@ -3,6 +3,7 @@
 use super::members;
 use super::snapshots::{restore, save, send};
 use crate::fixture::{Node, Read, Write, expect_denied, expect_ok, expect_refusal, expect_text};
+use holdfast_barrier::snapshot::{Keep, Restorer, Snapshot};
 use holdfast_request::NodeTrust;
 use serde_json::{Value as Json, json};
 
@@ -45,6 +46,10 @@ async fn restore_by_force(node: &Node, token: &str, file: &[u8], share: &str) ->
     node.0.restore_members(&ca).await.unwrap();
     assert_eq!(node.0.issuing_ca().unwrap(), ca);
     assert_eq!(node.0.cross_certificates().unwrap(), chain);
+    generate_root(node, share).await
+}
+
+async fn generate_root(node: &Node, share: &str) -> String {
     let made = node
         .post("", "sys/generate-root/attempt", json!({ "key": share }))
         .await
@@ -185,5 +190,43 @@ async fn finished_rotation_names_the_node_that_has_not_confirmed() {
         assert_eq!(unconfirmed().await, 1, "{step}");
         node.0.follow_ca(&mut AnyFiles).await.unwrap();
         assert_eq!(unconfirmed().await, 0, "{step}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rotation_goes_on_when_the_old_state_completes_an_interrupted_restore() {
+    for (trusts_both, phase) in [(true, "prepared"), (false, "none")] {
+        let (cluster, dir) = (members::cluster().await, tempfile::tempdir().unwrap());
+        let (node, share) = (&cluster.node_in(&dir).await, &cluster.share);
+        let prepared = node
+            .post(&cluster.root, CA, json!({ "step": "prepare" }))
+            .await
+            .data
+            .unwrap();
+        let trusted = match trusts_both {
+            true => prepared["ca_pem"].as_str().unwrap().to_owned(),
+            false => node.0.issuing_ca().unwrap(),
+        };
+        let (sender, kept) = std::sync::mpsc::channel();
+        let keep: Keep = Box::new(move |old| {
+            let file: Vec<u8> = old.flat_map(Result::unwrap).collect();
+            sender.send(file.clone()).unwrap();
+            Ok(Snapshot::check(&*file).unwrap())
+        });
+        let foreign = Snapshot::check(&*save(&members::cluster().await.node)).unwrap();
+        let interrupted = node.0.barrier().restore(
+            &foreign,
+            std::io::empty(),
+            Restorer::Operator { force: true },
+            keep,
+        );
+        assert!(interrupted.await.is_err());
+        expect_ok(restore(node, "", "10.0.0.1", &kept.try_recv().unwrap(), true).await);
+        node.post("", "sys/unseal", json!({ "key": share })).await;
+        node.0.restore_members(&trusted).await.unwrap();
+        assert_eq!(
+            node.data(&generate_root(node, share).await, CA).await["phase"],
+            phase
+        );
     }
 }
