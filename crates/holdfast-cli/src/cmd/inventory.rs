@@ -67,7 +67,7 @@ impl Inventory {
             return out.json(&json!({ "secrets": items }));
         }
         if items.is_empty() {
-            return out.line("No matching secrets.");
+            return out.line("No matching secrets. Only mounts of KV version 2 are examined.");
         }
         let headings = [
             "Path",

@@ -8,5 +8,6 @@ mod compromise;
 mod custody;
 mod model;
 mod shares;
+mod stolen_credentials;
 mod terminal;
 mod webhook;
