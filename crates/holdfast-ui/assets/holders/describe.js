@@ -168,7 +168,8 @@ export function custodyList({ holders, recent, wanted, days, threshold, share_se
     if (revived?.includes(holder.name ?? "")) return holderRow(holder, "A restore has brought back removed keys.", "removed", "replace again");
     const last = holder.last_proof ? `${localTime(holder.last_proof)}, ${KEY_NAMES[holder.proved_with ?? ""] ?? holder.proved_with}` : "No proof yet";
     const keys = holder.keys.length > 1 ? holder.keys : [];
-    const note = [last, ...keys.map((key) => `${KEY_NAMES[key.kind] ?? key.kind}: ${key.last_proof ? localTime(key.last_proof) : "never"}`)].join(" · ");
+    const lines = keys.map((key) => `${KEY_NAMES[key.kind] ?? key.kind}: ${key.last_proof ? localTime(key.last_proof) : "never"}`);
+    const note = (keys.some((key) => key.last_proof === holder.last_proof) ? lines : [last, ...lines]).join("\n");
     if (holder.recent && holder.recovery_recent === false) return holderRow(holder, note, "warn", "recovery key due");
     return holder.recent ? holderRow(holder, note, "good", "proven") : holderRow(holder, note, "warn", "due");
   });

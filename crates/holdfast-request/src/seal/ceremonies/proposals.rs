@@ -119,7 +119,9 @@ impl CeremonyActor {
         };
         if ceremony.in_same_record(txn)?.is_some() {
             let text = match ceremony.proposer {
-                Some(_) => "your earlier proposal is already in progress; cancel it first",
+                Some(_) => {
+                    "your earlier proposal is already in progress; cancel it first, or ask an operator"
+                }
                 None => "it is already in progress; submit shares, or cancel it first",
             };
             return Err(Refusal::Invalid(text.to_owned()));

@@ -126,7 +126,7 @@ impl Roster {
             self.proven_without_passkey(),
             self.config.active.shares.threshold().into(),
         );
-        let few = (recovery_keys < threshold).then(|| format!("{recovery_keys} holders have proved their recovery key or key file in the last {RECOVERY_PROOF_DAYS_MAX} days, but a restore at another address takes {threshold}"));
+        let few = (recovery_keys < threshold).then(|| format!("{recovery_keys} of the holders proved their recovery key or key file in the last {RECOVERY_PROOF_DAYS_MAX} days, but a restore at another address takes {threshold}"));
         let obstacles: Vec<String> = few
             .into_iter()
             .chain(self.backup_obstacle.map(str::to_owned))
