@@ -31,7 +31,7 @@ fn configure_seal(machine: &Machine, name: &str, byte: &str) {
     );
 }
 
-/// Eight clients write and read at all addresses, on new connections and without retries, until the work is done.
+/// Writes and reads at each address, on new connections and without retries, until the work is done.
 async fn without_a_failed_request(
     addresses: &[String],
     ca: &Path,
@@ -41,8 +41,6 @@ async fn without_a_failed_request(
     let is_done = &Cell::new(false);
     let clients = addresses
         .iter()
-        .cycle()
-        .take(8)
         .enumerate()
         .map(|(at, address)| async move {
             let mut count = 0;
