@@ -5,7 +5,7 @@ use holdfast_tests::Cluster;
 use serde_json::json;
 
 #[tokio::test]
-async fn stolen_password_leaves_no_token_and_no_stolen_oidc_key_verifies() {
+async fn stolen_password_leaves_no_token() {
     let cluster = Cluster::ready(1).await;
     let operator = Terminal::new(
         cluster.dir(),
@@ -57,7 +57,16 @@ async fn stolen_password_leaves_no_token_and_no_stolen_oidc_key_verifies() {
         .await;
     operator.run("delete auth/token/imported-batch-keys").await;
     batch.fails("policy list", "403").await;
+}
 
+#[tokio::test]
+async fn two_rotations_retire_both_stolen_oidc_keys() {
+    let cluster = Cluster::ready(1).await;
+    let operator = Terminal::new(
+        cluster.dir(),
+        &cluster.nodes[0].api,
+        &cluster.keys.root_token,
+    );
     operator
         .run("write identity/oidc/key/k algorithm=ES256")
         .await;
