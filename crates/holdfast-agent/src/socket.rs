@@ -10,7 +10,7 @@ use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
@@ -132,8 +132,10 @@ impl Socket {
                             return serve(Box::new(stream)).await;
                         };
                         let handshake = TlsAcceptor::from(tls.current()).accept(stream);
-                        if let Ok(Ok(stream)) = timeout(HANDSHAKE_TIME, handshake).await {
-                            serve(Box::new(stream)).await;
+                        match timeout(HANDSHAKE_TIME, handshake).await {
+                            Ok(Ok(stream)) => serve(Box::new(stream)).await,
+                            Ok(Err(error)) => log_refusal(&error),
+                            Err(_) => {}
                         }
                     })
                 }),
@@ -149,6 +151,21 @@ impl Socket {
                 sleep(ACCEPT_PAUSE).await;
             }
         }
+    }
+}
+
+/// Logs at most one refused client certificate per second.
+fn log_refusal(error: &std::io::Error) {
+    static LAST: Mutex<Option<Instant>> = Mutex::new(None);
+    let mut last = LAST.lock();
+    if let Some(rustls::Error::NoCertificatesPresented | rustls::Error::InvalidCertificate(_)) =
+        error.get_ref().and_then(|cause| cause.downcast_ref())
+        && last.is_none_or(|last| last.elapsed().as_secs() > 0)
+    {
+        *last = Some(Instant::now());
+        let is_old = error.to_string().contains("UnsupportedCertVersion");
+        let hint = is_old.then_some("reissue the client certificate as X.509 version 3");
+        tracing::warn!(%error, hint, "TLS handshake refused");
     }
 }
 

@@ -7,10 +7,12 @@ use crate::proxy::HttpProxy;
 use crate::server_name::ServerName;
 use crate::tls_files::{TlsFiles, reloaded_ca, reloaded_identity};
 use crate::tpm::{HandshakeKey, TpmKey};
-use rustls::pki_types::CertificateDer;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject as _;
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
+use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -197,7 +199,7 @@ impl HttpSettings {
             http = http.tls_certs_only(authorities);
         }
         if let Some(pem) = &self.client_pem {
-            http = match TpmKey::from_pem(pem).map_err(BuildError::Tpm)? {
+            http = match custom_key(pem)? {
                 Some(key) => http.tls_backend_preconfigured(self.tls(key, pem, http1_only)?),
                 None => {
                     let identity = reqwest::Identity::from_pem(pem);
@@ -219,8 +221,13 @@ impl HttpSettings {
         http.build().map_err(BuildError::Http)
     }
 
-    /// TLS with a key in a TPM, which the HTTP library does not support.
-    fn tls(&self, key: TpmKey, pem: &[u8], http1_only: bool) -> Result<ClientConfig, BuildError> {
+    /// TLS with the key of [`custom_key`].
+    fn tls(
+        &self,
+        key: Arc<dyn SigningKey>,
+        pem: &[u8],
+        http1_only: bool,
+    ) -> Result<ClientConfig, BuildError> {
         let certificates =
             |pem: &[u8]| -> Result<Vec<_>, _> { CertificateDer::pem_slice_iter(pem).collect() };
         let mut roots = RootCertStore::empty();
@@ -230,16 +237,79 @@ impl HttpSettings {
         };
         roots.add_parsable_certificates(trusted);
         let chain = certificates(pem).map_err(|_| BuildError::Certificate)?;
-        let key = CertifiedKey::new(chain, Arc::new(HandshakeKey(Arc::new(key))));
+        let key = CertifiedKey::new(chain, key);
         let mut tls = ClientConfig::builder()
             .with_root_certificates(roots)
             .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
+        if self.skip_verify {
+            let any = AnyServer(tls.crypto_provider().signature_verification_algorithms);
+            tls.dangerous().set_certificate_verifier(Arc::new(any));
+        }
         tls.alpn_protocols = if http1_only {
             vec![b"http/1.1".to_vec()]
         } else {
             vec![b"h2".to_vec(), b"http/1.1".to_vec()]
         };
         Ok(tls)
+    }
+}
+
+/// The key of an identity that reqwest cannot use: one in a TPM, or with an X.509 version 1 certificate.
+fn custom_key(pem: &[u8]) -> Result<Option<Arc<dyn SigningKey>>, BuildError> {
+    if let Some(key) = TpmKey::from_pem(pem).map_err(BuildError::Tpm)? {
+        return Ok(Some(Arc::new(HandshakeKey(Arc::new(key)))));
+    }
+    let leaf = CertificateDer::from_pem_slice(pem).map_err(|_| BuildError::Certificate)?;
+    let parsed = rustls::server::ParsedCertificate::try_from(&leaf);
+    if !parsed.is_err_and(|error| error.to_string().contains("UnsupportedCertVersion")) {
+        return Ok(None);
+    }
+    // During a rotation, one file changes before the other.
+    let is_certified = |public: &[u8]| leaf.windows(public.len()).any(|part| part == public);
+    PrivateKeyDer::from_pem_slice(pem)
+        .ok()
+        .and_then(|key| rustls::crypto::aws_lc_rs::sign::any_supported_type(&key).ok())
+        .filter(|key| key.public_key().is_some_and(|public| is_certified(&public)))
+        .map(Some)
+        .ok_or(BuildError::Certificate)
+}
+
+/// For `skip_verify`, which reqwest does not apply to a custom TLS configuration.
+#[derive(Debug)]
+struct AnyServer(WebPkiSupportedAlgorithms);
+
+impl ServerCertVerifier for AnyServer {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &rustls::pki_types::ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls12_signature(message, certificate, signature, &self.0)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls13_signature(message, certificate, signature, &self.0)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_schemes()
     }
 }
 

@@ -30,5 +30,5 @@ pub mod seal;
 pub mod secret_store;
 pub mod statement_text;
 pub mod tcp;
-mod tls;
+pub mod tls;
 pub mod workspace;

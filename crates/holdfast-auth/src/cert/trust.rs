@@ -6,6 +6,7 @@
 
 use super::certificate::Certificate;
 use super::role::Role;
+use holdfast_connectors::tls::anchor_of_version_1;
 use rustls_pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use serde::{Deserialize, Serialize};
 use std::cell::Cell;
@@ -87,7 +88,6 @@ impl Check<'_> {
         let ders: Vec<CertificateDer<'_>> =
             self.chain.iter().map(|der| der.as_slice().into()).collect();
         let (client, others) = ders.split_first()?;
-        let client = EndEntityCert::try_from(client).ok()?;
         let trusted = roles.iter().flat_map(|named| {
             let authorities = named.1.trusted.iter().filter(|der| self.is_authority(der));
             authorities.map(|der| (*named, CertificateDer::from(der.as_slice())))
@@ -95,6 +95,7 @@ impl Check<'_> {
         let trusted: Vec<(&Named, CertificateDer<'_>)> = trusted.collect();
         let mut anchors: Vec<TrustAnchor<'_>> = Vec::new();
         let mut owners: Vec<&Named> = Vec::new();
+        let mut roots = Vec::new();
         for (named, der) in &trusted {
             let Ok(anchor) = anchor_from_trusted_cert(der) else {
                 continue;
@@ -103,8 +104,16 @@ impl Check<'_> {
             if !anchors.contains(&anchor) {
                 anchors.push(anchor);
                 owners.push(named);
+                roots.push(der.clone());
             }
         }
+        let time = UnixTime::since_unix_epoch(Duration::from_millis(self.now_ms));
+        let Ok(client) = EndEntityCert::try_from(client) else {
+            let mut usable = others.to_vec();
+            usable.retain(|der| self.is_authority(der));
+            let anchor = anchor_of_version_1(client, &usable, &roots, time)?;
+            return owners.get(anchor).copied();
+        };
         let found = Cell::new(None);
         let accept = |path: &VerifiedPath<'_>| {
             let mut between = path.intermediate_certificates();
@@ -115,7 +124,6 @@ impl Check<'_> {
             found.set(owner);
             Ok(())
         };
-        let time = UnixTime::since_unix_epoch(Duration::from_millis(self.now_ms));
         let verified = client.verify_for_usage(
             webpki::ALL_VERIFICATION_ALGS,
             &anchors,

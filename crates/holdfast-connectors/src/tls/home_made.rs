@@ -1,5 +1,5 @@
-//! Server certificates that OpenSSL's clients accept and the rules of the Web PKI do not: X.509
-//! version 1, the CA flag on the server's own certificate, and a host name only in the common name.
+//! Certificates that OpenSSL accepts and the rules of the Web PKI do not: X.509
+//! version 1, the CA flag on the peer's own certificate, and a host name only in the common name.
 //! The usual `openssl` commands make all three.
 //!
 //! These rules apply only with configured CA certificates, never with those of the operating system.
@@ -11,16 +11,23 @@ use rustls::pki_types::{
 };
 use webpki::RawPublicKeyEntity;
 use x509_parser::certificate::X509Certificate;
-use x509_parser::extensions::{GeneralName, ParsedExtension};
+use x509_parser::extensions::{ExtendedKeyUsage, GeneralName, ParsedExtension};
 use x509_parser::x509::X509Version;
 
-/// Maximum number of CA certificates that another server may send with a certificate that
+/// Maximum number of CA certificates that a peer may send with a certificate that
 /// has X.509 version 1, the CA flag, or no subject alternative name.
 const INTERMEDIATES_MAX: usize = 4;
 
 type Algorithms<'a> = &'a [&'a dyn SignatureVerificationAlgorithm];
 
-/// The certificates of a server, and those that its client trusts.
+/// Which end of a connection presents a chain.
+#[derive(Clone, Copy)]
+pub(super) enum Side {
+    Server,
+    Client,
+}
+
+/// The certificates of a peer, and those that are trusted.
 pub(super) struct Chain<'a> {
     leaf: X509Certificate<'a>,
     sent: Vec<X509Certificate<'a>>,
@@ -46,40 +53,47 @@ impl<'a> Chain<'a> {
 
     /// Whether [`Self::verify`] decides about a certificate that the Web PKI's rules refuse.
     pub(super) fn is_home_made(&self) -> bool {
-        self.leaf.version() == X509Version::V1 || self.leaf.is_ca() || self.is_pinned()
+        self.is_version_1() || self.leaf.is_ca() || self.pinned().is_some()
     }
 
-    fn is_pinned(&self) -> bool {
+    pub(super) fn is_version_1(&self) -> bool {
+        self.leaf.version() == X509Version::V1
+    }
+
+    fn pinned(&self) -> Option<usize> {
         let is_leaf = |one: &X509Certificate<'_>| one.as_raw() == self.leaf.as_raw();
-        self.configured.iter().any(is_leaf)
+        self.configured.iter().position(is_leaf)
     }
 
-    /// Checks everything but the host name.
+    /// Checks everything but the host name. Returns the position of the trust anchor among the configured certificates.
     pub(super) fn verify(
         &self,
+        side: Side,
         now: UnixTime,
         algorithms: Algorithms<'_>,
-    ) -> Result<(), CertificateError> {
-        check(&self.leaf, now)?;
+    ) -> Result<usize, CertificateError> {
+        check(&self.leaf, side, now)?;
         let usage = self.leaf.key_usage();
         let usage = usage.map_err(|_| CertificateError::BadEncoding)?;
         if usage.is_some_and(|it| !it.value.digital_signature() && !it.value.key_encipherment()) {
             return Err(CertificateError::InvalidPurpose);
         }
-        if self.is_pinned() {
-            return Ok(());
+        if let Some(anchor) = self.pinned() {
+            return Ok(anchor);
         }
         let mut current = &self.leaf;
         for below in 0..=self.sent.len() {
             let is_issuer = |ca: &X509Certificate<'_>| {
                 ca.subject().as_raw() == current.issuer().as_raw()
                     && may_issue(ca, below)
-                    && check(ca, now).is_ok()
+                    && check(ca, side, now).is_ok()
                     && has_signed(ca, current, algorithms)
             };
             let mut roots = self.configured.iter();
-            if roots.any(|ca| (ca.is_ca() || is_old_root(ca)) && is_issuer(ca)) {
-                return Ok(());
+            if let Some(anchor) =
+                roots.position(|ca| (ca.is_ca() || is_old_root(ca)) && is_issuer(ca))
+            {
+                return Ok(anchor);
             }
             let issuer = self.sent.iter().find(|ca| ca.is_ca() && is_issuer(ca));
             current = issuer.ok_or(CertificateError::UnknownIssuer)?;
@@ -134,7 +148,11 @@ pub(super) fn public_key(der: &[u8]) -> Option<SubjectPublicKeyInfoDer<'static>>
 }
 
 /// What every certificate of a chain must meet.
-fn check(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {
+fn check(
+    certificate: &X509Certificate<'_>,
+    side: Side,
+    now: UnixTime,
+) -> Result<(), CertificateError> {
     let now_s = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
     if now_s < certificate.validity().not_before.timestamp() {
         return Err(CertificateError::NotValidYet);
@@ -142,9 +160,13 @@ fn check(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), Certifi
     if now_s > certificate.validity().not_after.timestamp() {
         return Err(CertificateError::Expired);
     }
+    let allows = |usage: &ExtendedKeyUsage<'_>| match side {
+        Side::Server => usage.server_auth,
+        Side::Client => usage.client_auth,
+    };
     for extension in certificate.extensions() {
         let is_handled = match extension.parsed_extension() {
-            ParsedExtension::ExtendedKeyUsage(usage) if !usage.server_auth => {
+            ParsedExtension::ExtendedKeyUsage(usage) if !allows(usage) => {
                 return Err(CertificateError::InvalidPurpose);
             }
             ParsedExtension::BasicConstraints(_)
@@ -167,7 +189,7 @@ fn is_old_root(certificate: &X509Certificate<'_>) -> bool {
         && certificate.subject().as_raw() == certificate.issuer().as_raw()
 }
 
-/// Whether a CA may sign certificates with this many CAs between it and the server's.
+/// Whether a CA may sign certificates with this many CAs between it and the peer's.
 fn may_issue(ca: &X509Certificate<'_>, below: usize) -> bool {
     let (Ok(usage), Ok(constraints)) = (ca.key_usage(), ca.basic_constraints()) else {
         return false;

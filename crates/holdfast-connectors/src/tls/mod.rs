@@ -1,9 +1,13 @@
-//! TLS of connections to directories and databases, and of HTTPS with configured CA certificates.
+//! TLS of connections to directories and databases, and of HTTPS with configured CA certificates. It also
+//! verifies the certificates of clients, by the same rules.
 
+mod clients;
 mod home_made;
 
+pub use clients::{ClientVerifier, anchor_of_version_1};
+
 use holdfast_keys::pem_normalized;
-use home_made::Chain;
+use home_made::{Chain, Side};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls13_signature_with_raw_key};
@@ -86,6 +90,22 @@ fn public_key(certificate: &CertificateDer<'_>) -> Result<SubjectPublicKeyInfoDe
     }
 }
 
+fn verify_tls12(
+    message: &[u8],
+    certificate: &CertificateDer<'_>,
+    signature: &DigitallySignedStruct,
+    algorithms: &WebPkiSupportedAlgorithms,
+) -> Result<HandshakeSignatureValid, Error> {
+    let key = public_key(certificate)?;
+    let mapping = algorithms.mapping.iter();
+    let named = mapping.filter(|(scheme, _)| *scheme == signature.scheme);
+    let named = named.flat_map(|(_, algorithms)| algorithms.iter().copied());
+    if home_made::is_signature(&key, named, message, signature.signature()) {
+        return Ok(HandshakeSignatureValid::assertion());
+    }
+    Err(CertificateError::BadSignature.into())
+}
+
 /// Applies the rules of the Web PKI, and those of `home_made.rs` to what they refuse.
 #[derive(Debug)]
 struct Verifier {
@@ -139,7 +159,9 @@ impl ServerCertVerifier for Verifier {
         };
         let chain = Chain::parse(certificate, intermediates, &self.configured);
         match &chain {
-            Some(chain) if trusted.is_err() && chain.is_home_made() => chain.verify(now, all)?,
+            Some(chain) if trusted.is_err() && chain.is_home_made() => {
+                chain.verify(Side::Server, now, all)?;
+            }
             _ => trusted?,
         }
         if self.verify == Verify::Full && !chain.is_some_and(|chain| chain.has_common_name(name)) {
@@ -155,14 +177,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let key = public_key(certificate)?;
-        let mapping = self.algorithms.mapping.iter();
-        let named = mapping.filter(|(scheme, _)| *scheme == signature.scheme);
-        let named = named.flat_map(|(_, algorithms)| algorithms.iter().copied());
-        if home_made::is_signature(&key, named, message, signature.signature()) {
-            return Ok(HandshakeSignatureValid::assertion());
-        }
-        Err(CertificateError::BadSignature.into())
+        verify_tls12(message, certificate, signature, &self.algorithms)
     }
 
     fn verify_tls13_signature(

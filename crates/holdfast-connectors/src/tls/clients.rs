@@ -1,0 +1,114 @@
+//! Verifies client certificates, including those of X.509 version 1, which rustls cannot parse.
+
+use super::home_made::{Chain, Side};
+use super::{certificates, public_key, verify_tls12};
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::crypto::{WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls13_signature_with_raw_key};
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{DigitallySignedStruct, DistinguishedName, RootCertStore, SignatureScheme};
+use std::sync::Arc;
+
+/// The position of the trusted CA to which a client's chain leads, if it is valid and the client's certificate has version 1.
+#[must_use]
+pub fn anchor_of_version_1(
+    client: &[u8],
+    intermediates: &[CertificateDer<'_>],
+    trusted: &[CertificateDer<'_>],
+    now: UnixTime,
+) -> Option<usize> {
+    let chain = Chain::parse(client, intermediates, trusted).filter(Chain::is_version_1)?;
+    chain
+        .verify(Side::Client, now, webpki::ALL_VERIFICATION_ALGS)
+        .ok()
+}
+
+/// Decides which clients complete a handshake. A client that sends a certificate must always have its key.
+#[derive(Debug)]
+pub struct ClientVerifier {
+    required: Option<Arc<dyn ClientCertVerifier>>,
+    configured: Vec<CertificateDer<'static>>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl ClientVerifier {
+    /// Accepts any certificate, and none.
+    #[must_use]
+    pub fn optional() -> Self {
+        Self {
+            required: None,
+            configured: Vec::new(),
+            algorithms: aws_lc_rs::default_provider().signature_verification_algorithms,
+        }
+    }
+
+    /// Requires a certificate from one of these CAs. `None` if there is no CA, or one is malformed.
+    #[must_use]
+    pub fn requiring(ca_pem: &str) -> Option<Self> {
+        let configured = certificates(ca_pem)?;
+        let mut roots = RootCertStore::empty();
+        for der in &configured {
+            roots.add(der.clone()).ok()?;
+        }
+        let provider = aws_lc_rs::default_provider().into();
+        let web_pki = WebPkiClientVerifier::builder_with_provider(roots.into(), provider);
+        Some(Self {
+            required: Some(web_pki.build().ok()?),
+            configured,
+            ..Self::optional()
+        })
+    }
+}
+
+impl ClientCertVerifier for ClientVerifier {
+    fn client_auth_mandatory(&self) -> bool {
+        self.required.is_some()
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.required
+            .as_deref()
+            .map_or(&[], ClientCertVerifier::root_hint_subjects)
+    }
+
+    fn verify_client_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, rustls::Error> {
+        if let Some(web_pki) = &self.required
+            && let Err(error) = web_pki.verify_client_cert(certificate, intermediates, now)
+        {
+            Chain::parse(certificate, intermediates, &self.configured)
+                .filter(Chain::is_home_made)
+                .ok_or(error)?
+                .verify(Side::Client, now, self.algorithms.all)?;
+        }
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls12(message, certificate, signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        let key = public_key(certificate)?;
+        verify_tls13_signature_with_raw_key(message, &key, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
