@@ -35,6 +35,7 @@ mod socket;
 mod sources;
 mod ssh;
 mod supervise;
+pub mod systemd;
 mod template;
 mod variable_names;
 mod writer;

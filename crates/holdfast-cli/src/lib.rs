@@ -23,6 +23,8 @@ pub mod unused_flags;
 mod vault;
 pub mod version;
 
+pub use holdfast_agent::systemd;
+
 use server_commands::ServerCommands;
 use std::process::ExitCode;
 

@@ -165,7 +165,7 @@ async fn serve_until_end<F: Future<Output = ()> + Send + 'static>(
     let (socket, variables, _directory) = listener.open().await?;
     let command = async {
         if options.command.is_empty() {
-            return stopped(&mut signals).await;
+            return crate::systemd::ready_until(stopped(&mut signals)).await;
         }
         let command = listener::with_address(&options.command, &variables);
         let supervisor = Supervisor {

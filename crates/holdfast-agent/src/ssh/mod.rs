@@ -131,7 +131,7 @@ impl SshAgent {
             async move { answer_all(stream, &keys, &login).await }
         }));
         if command.is_empty() {
-            signals.ending().await;
+            crate::systemd::ready_until(signals.ending()).await;
             tasks.shutdown().await;
             return Ok(0);
         }

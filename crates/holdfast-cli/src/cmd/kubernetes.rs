@@ -104,7 +104,7 @@ impl Account {
 impl Kubernetes {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         start_logging();
-        let stop = signals::shutdown()?;
+        let stop = crate::systemd::ready_until(signals::shutdown()?);
         signals::log_ignored(None)
             .map_err(|error| Failure::caused_by("cannot listen for signals", &error))?;
         let connection = session.connection();

@@ -138,7 +138,7 @@ async fn serve(args: &DevArgs) -> anyhow::Result<ExitCode> {
         ready?;
         let _relay = relaying.map(tokio::spawn);
         print_summary(&files, args, started.elapsed())?;
-        watch(&mut nodes, &mut signals).await
+        holdfast_cli::systemd::ready_until(watch(&mut nodes, &mut signals)).await
     } else {
         ExitCode::SUCCESS
     };

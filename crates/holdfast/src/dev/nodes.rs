@@ -129,6 +129,8 @@ fn spawn(
     args: &DevArgs,
 ) -> anyhow::Result<Child> {
     let mut command = Command::new(std::env::current_exe()?);
+    // A node is ready before the cluster is.
+    command.env_remove(holdfast_cli::systemd::NOTIFY_SOCKET);
     // The variables of a real node must not give these nodes its data directory or its ports.
     for name in holdfast_node::variables_in_use() {
         if holdfast_node::key_of_variable(&name).is_some_and(|key| !key.starts_with("log.")) {
