@@ -209,17 +209,34 @@ spec:
               containerPort: 8201
               protocol: UDP
           {{- $alive := "/v1/sys/health?sealedcode=200&uninitcode=200&standbycode=200&haunhealthycode=200" }}
+          {{- /* The kubelet's HTTP probes have no client certificate. */}}
+          {{- $variables := dict }}
+          {{- range $own.env }}
+          {{- $_ := set $variables .name (lower (toString .value)) }}
+          {{- end }}
+          {{- $mutual := not (has (get $variables "HOLDFAST_API_TLS_REQUIRE_AND_VERIFY_CLIENT_CERT") (list "" "false")) }}
+          {{- if and $mutual (not (hasKey $variables "HOLDFAST_CLIENT_CERT")) }}
+          {{- fail "server.env: mutual TLS needs HOLDFAST_CLIENT_CERT, for the readiness probe and for joining" }}
+          {{- end }}
+          {{- if and $mutual (not .Values.address) (or .Values.csi.enabled .Values.controller.enabled) }}
+          {{- fail "address: csi and controller have no client certificate, so with mutual TLS they need a proxy that has one" }}
+          {{- end }}
           # Nodes that wait for an invitation do not listen yet.
           startupProbe:
+            {{- if $mutual }}
+            tcpSocket:
+              port: https
+            {{- else }}
             httpGet:
               path: {{ $alive }}
               port: https
               scheme: HTTPS
+            {{- end }}
             periodSeconds: 5
             failureThreshold: 17280
           # A sealed node passes the liveness probe, because it still replicates and votes.
           livenessProbe:
-            {{- if $own.allowFaults }}
+            {{- if or $mutual $own.allowFaults }}
             tcpSocket:
               port: https
             {{- else }}
@@ -232,10 +249,15 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 12
           readinessProbe:
+            {{- if $mutual }}
+            exec:
+              command: [holdfast, status]
+            {{- else }}
             httpGet:
               path: /v1/sys/health?standbyok=true
               port: https
               scheme: HTTPS
+            {{- end }}
             periodSeconds: 3
             timeoutSeconds: 3
           volumeMounts:

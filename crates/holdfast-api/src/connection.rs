@@ -24,10 +24,10 @@ use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, copy, sink};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
-use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tokio_rustls::TlsAcceptor;
 
 /// Interval of the pings on an HTTP/2 connection, and how long the client may take to answer one.
@@ -37,6 +37,8 @@ const PING_TIMEOUT: Duration = Duration::from_secs(10);
 const RESETS_MAX: usize = 20;
 /// How long an idle connection may take to close after the server asked for it.
 const CLOSE_TIME: Duration = Duration::from_secs(1);
+/// A listener logs at most one refused client certificate in this time.
+const REFUSAL_LOG_PAUSE: Duration = Duration::from_secs(1);
 
 /// What all connections of a listener share.
 pub(crate) struct Shared {
@@ -50,6 +52,7 @@ pub(crate) struct Shared {
     pub(crate) isolation: watch::Receiver<bool>,
     pub(crate) load: Load,
     pub(crate) limits: Limits,
+    next_refusal_log: Mutex<Instant>,
 }
 
 impl Shared {
@@ -70,6 +73,7 @@ impl Shared {
             proxies,
             load,
             limits,
+            next_refusal_log: Mutex::new(Instant::now()),
         }
     }
 
@@ -80,6 +84,14 @@ impl Shared {
             self.load.turn_away();
         }
         slot
+    }
+
+    fn log_refusal(&self, peer: Peer, error: &std::io::Error) {
+        let (mut next, now) = (self.next_refusal_log.lock(), Instant::now());
+        if *next <= now {
+            *next = now + REFUSAL_LOG_PAUSE;
+            tracing::warn!(remote = %peer.address, %error, "TLS handshake refused");
+        }
     }
 
     /// An isolated node takes only the request that ends its fault.
@@ -148,7 +160,7 @@ impl Client {
 
 type Ended = Result<(), Box<dyn std::error::Error + Send + Sync>>;
 
-/// Serves a connection until it ends. Failures are logged at debug level only, since any client can cause them.
+/// Serves a connection until it ends. Most failures are logged at debug level only, since any client can cause them.
 pub(crate) async fn serve(mut stream: TcpStream, mut client: Client, shared: Arc<Shared>) {
     let deadline = Instant::now() + shared.limits.first_request_time;
     let identified = identify(&mut stream, &mut client, &shared, deadline).await;
@@ -213,7 +225,20 @@ async fn handshake(
         return requests(stream, &builder, client, Arc::default(), shared, &activity).await;
     };
     let handshake = TlsAcceptor::from(tls.current()).accept(stream);
-    let stream = timeout_at(deadline, handshake).await??;
+    let stream = match timeout_at(deadline, handshake.into_fallible()).await? {
+        Ok(stream) => stream,
+        Err((error, mut stream)) => {
+            if let Some(
+                rustls::Error::NoCertificatesPresented | rustls::Error::InvalidCertificate(_),
+            ) = error.get_ref().and_then(|cause| cause.downcast_ref())
+            {
+                shared.log_refusal(client.peer, &error);
+                // A TLS 1.3 client is already sending its request. Closing now would give it a reset in place of the alert.
+                drop(timeout(CLOSE_TIME, copy(&mut stream, &mut sink())).await);
+            }
+            return Err(error.into());
+        }
+    };
     let session = stream.get_ref().1;
     let builder = match session.alpn_protocol() {
         Some(b"h2") => builder.http2_only(),

@@ -53,4 +53,4 @@ pub use limits::Limits;
 pub use listener::{BindError, Listener, ListenerOptions, Security};
 pub use proxies::{ForwardedFor, Proxies, ProxyProtocol, TrustedProxies};
 pub use render::response;
-pub use tls::{LiveTls, TlsError, TlsFiles};
+pub use tls::{ClientCerts, LiveTls, TlsError, TlsFiles};

@@ -1,12 +1,12 @@
 //! TLS of the listener: certificate and key from files, TLS 1.2 and later, HTTP/2 and HTTP/1.1 by ALPN.
 
+use holdfast_connectors::tls::ClientVerifier;
 use parking_lot::RwLock;
-use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
-use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{DigitallySignedStruct, DistinguishedName, ServerConfig, SignatureScheme};
+use rustls::ServerConfig;
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{NoClientAuth, NoServerSessionStorage};
 use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -18,6 +18,19 @@ pub struct TlsFiles {
     pub cert_file: PathBuf,
     /// The private key.
     pub key_file: PathBuf,
+    /// What clients must present.
+    pub clients: ClientCerts,
+}
+
+/// Whether a listener asks for client certificates.
+#[derive(Clone, Debug)]
+pub enum ClientCerts {
+    /// It does not ask.
+    Disabled,
+    /// It accepts any, and none. The `cert` auth method decides whom it trusts.
+    Optional,
+    /// It requires one from a CA in this PEM file.
+    Required(PathBuf),
 }
 
 impl TlsFiles {
@@ -100,64 +113,31 @@ fn load(files: &TlsFiles) -> Result<Arc<ServerConfig>, TlsError> {
         source,
     };
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let mut config = ServerConfig::builder_with_provider(Arc::clone(&provider))
+    let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])
         .map_err(pair)?
-        .with_client_cert_verifier(Arc::new(AnyCertificate(provider)))
+        .with_client_cert_verifier(verifier(&files.clients)?)
         .with_single_cert(chain, key)
         .map_err(pair)?;
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     // Early data can be replayed.
     config.max_early_data_size = 0;
+    if matches!(files.clients, ClientCerts::Required(_)) {
+        // Resumption skips verification, so a client could keep connecting after its certificate has expired.
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+    }
     Ok(Arc::new(config))
 }
 
-/// Asks clients for a certificate and accepts any, also none. The handshake proves only that the client has the key; the
-/// `cert` auth method decides whom it trusts.
-#[derive(Debug)]
-struct AnyCertificate(Arc<CryptoProvider>);
-
-impl ClientCertVerifier for AnyCertificate {
-    fn client_auth_mandatory(&self) -> bool {
-        false
-    }
-
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &[]
-    }
-
-    fn verify_client_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: UnixTime,
-    ) -> Result<ClientCertVerified, rustls::Error> {
-        Ok(ClientCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
-        verify_tls12_signature(message, certificate, signature, algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signature, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
-    }
+fn verifier(clients: &ClientCerts) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
+    Ok(match clients {
+        ClientCerts::Disabled => Arc::new(NoClientAuth),
+        ClientCerts::Optional => Arc::new(ClientVerifier::optional()),
+        ClientCerts::Required(ca_file) => Arc::new(
+            ClientVerifier::requiring(&String::from_utf8_lossy(&read(ca_file)?))
+                .ok_or_else(|| TlsError::Certificate(ca_file.clone()))?,
+        ),
+    })
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {

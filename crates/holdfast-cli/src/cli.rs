@@ -80,10 +80,10 @@ pub struct Global {
     pub(crate) tls_server_name: Option<String>,
     /// Client certificate (PEM) for mutual TLS and the cert auth method.
     #[arg(long, global = true, value_name = "FILE")]
-    pub(crate) client_cert: Option<PathBuf>,
+    pub client_cert: Option<PathBuf>,
     /// Private key (PEM) of the client certificate, unless the --client-cert file contains it.
     #[arg(long, global = true, value_name = "FILE")]
-    pub(crate) client_key: Option<PathBuf>,
+    pub client_key: Option<PathBuf>,
     /// Skip TLS verification. An attacker on the network can then read and modify all traffic.
     #[arg(long, alias = "tls-skip-verify", global = true)]
     pub(crate) skip_verify: bool,

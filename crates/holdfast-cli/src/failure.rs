@@ -131,7 +131,11 @@ impl From<CallError> for Failure {
                     Self::local(text).with_hint(hint)
                 }
             }
-            CallError::NoAnswer { .. } => Self::local(chain(&error)).with_hint(REPEATED),
+            CallError::NoAnswer { .. } => {
+                let text = chain(&error);
+                let hint = client_cert_hint(&text).unwrap_or(REPEATED);
+                Self::local(text).with_hint(hint)
+            }
             other => Self::local(chain(&other)),
         };
         failure.with_vault_code(EXIT_REFUSED)
@@ -193,8 +197,23 @@ fn refused(refusal: ServerRefusal) -> Failure {
 /// Go's clients accept such a certificate, and rustls does not.
 pub(crate) const CA_AS_SERVER: &str = "The server presents a CA certificate as its own. Give it a certificate with basicConstraints=CA:FALSE.";
 
+/// What to do if an error has a TLS alert with which the server refused the client.
+#[must_use]
+pub fn client_cert_hint(text: &str) -> Option<&'static str> {
+    let (_, alert) = text.split_once("received fatal alert: ")?;
+    if alert.starts_with("CertificateRequired") {
+        return Some(
+            "The server requires a client certificate: pass --client-cert and --client-key, or set HOLDFAST_CLIENT_CERT and HOLDFAST_CLIENT_KEY.",
+        );
+    }
+    ["Certificate", "UnknownCA", "DecryptError"].iter().any(|name| alert.contains(name))
+        .then_some("The server refused the client certificate: check its issuer, validity period and key usage. The server's log has the cause.")
+}
+
 fn connection_hint(text: &str) -> &'static str {
-    if text.contains("certificate not valid for name") {
+    if let Some(hint) = client_cert_hint(text) {
+        hint
+    } else if text.contains("certificate not valid for name") {
         "Connect to a name that the certificate has, or add this one to it: `holdfast cluster settings --tls-names`, or `peer.tls_names` for one node."
     } else if [
         "certificate expired",
@@ -231,8 +250,10 @@ impl From<anyhow::Error> for Failure {
 
 impl From<BuildError> for Failure {
     fn from(error: BuildError) -> Self {
-        Self::local(chain(&error))
-            .with_hint("Check --addr or HOLDFAST_ADDR, and --ca-cert or HOLDFAST_CACERT.")
+        Self::local(chain(&error)).with_hint(match error {
+            BuildError::Certificate => "Check --client-cert and --client-key.",
+            _ => "Check --addr or HOLDFAST_ADDR, and --ca-cert or HOLDFAST_CACERT.",
+        })
     }
 }
 

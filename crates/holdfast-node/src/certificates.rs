@@ -4,7 +4,7 @@ use crate::address::NodeAddress;
 use crate::config::{Config, ConfigError, TlsChoice};
 use crate::node_dir::certificate_file;
 use crate::start::load_identity;
-use holdfast_api::{LiveTls, TlsFiles};
+use holdfast_api::{ClientCerts, LiveTls, TlsFiles};
 use holdfast_request::{Certificates, Core, NodeTrust, certificate_names, check_tls_names};
 use holdfast_transport::{
     ClusterAuthority, Identity, NodeKey, QuicTransport, certificate_expires_at, normal_name,
@@ -53,6 +53,12 @@ pub(crate) fn api_files(config: &Config) -> Option<TlsFiles> {
     Some(TlsFiles {
         cert_file: files.cert_file.clone(),
         key_file: files.key_file.clone(),
+        // `Config::check` allows the file only together with `require_and_verify_client_cert`, and the reverse.
+        clients: match &files.client_ca_file {
+            Some(ca_file) => ClientCerts::Required(ca_file.clone()),
+            None if files.disable_client_certs => ClientCerts::Disabled,
+            None => ClientCerts::Optional,
+        },
     })
 }
 
@@ -321,6 +327,9 @@ fn stamps(config: &Config) -> Vec<Stamp> {
     let mut files = vec![&peer.ca_file, &peer.cert_file, &peer.key_file];
     if let Some(api) = &api {
         files.extend([&api.cert_file, &api.key_file]);
+        if let ClientCerts::Required(ca_file) = &api.clients {
+            files.push(ca_file);
+        }
     }
     files.into_iter().map(|file| stamp(file)).collect()
 }

@@ -9,14 +9,14 @@ use crate::address::NodeAddress;
 use crate::config::{Member, TimingPreset};
 use crate::node_dir::{NewNode, NodeDir, SetupError, certificate_file, check_flags, erase, merged};
 use crate::start::Ended;
-use holdfast_client::{CallError, Client, Request};
+use holdfast_client::{CallError, Client, ClientBuilder, Request};
 use holdfast_consensus::Consensus;
 use holdfast_machine::Replica as _;
 use holdfast_transport::{Invitation, NodeKey};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
@@ -92,13 +92,18 @@ impl NodeDir {
     }
 
     /// Gets an identity from a cluster and writes the node's files. Without options, goes on with an earlier attempt.
+    /// `identity` names the files of a client certificate and its key, for a member that requires one.
     ///
     /// # Errors
     /// When the cluster cannot be reached or refuses the invitation, or a file cannot be written. Can be repeated.
-    pub async fn join(&self, options: Option<JoinOptions>) -> Result<(), SetupError> {
+    pub async fn join(
+        &self,
+        options: Option<JoinOptions>,
+        identity: &[PathBuf],
+    ) -> Result<(), SetupError> {
         self.prepare()?;
         let joining = match options {
-            Some(options) => self.begin(options).await?,
+            Some(options) => self.begin(options, identity).await?,
             None => self.earlier_attempt()?.ok_or(SetupError::Token)?,
         };
         let invitation = invitation_id(&joining.token)?;
@@ -115,7 +120,7 @@ impl NodeDir {
             "api_address": own.api_addr,
             "region": own.region,
         });
-        let answer = match call(&joining, request).await {
+        let answer = match call(client(identity)?, &joining, request).await {
             Err(CallError::Refused(refusal)) if refusal.status == 403 => {
                 let file = self.file(JOINING_FILE);
                 self.at(&file, erase(&file))?;
@@ -133,12 +138,16 @@ impl NodeDir {
     }
 
     /// Verifies the cluster and writes `joining.json`.
-    async fn begin(&self, options: JoinOptions) -> Result<Joining, SetupError> {
+    async fn begin(
+        &self,
+        options: JoinOptions,
+        identity: &[PathBuf],
+    ) -> Result<Joining, SetupError> {
         check_flags(&options.tls_names)?;
         let via = options.via.url();
         let token = Invitation::parse(&options.token).ok_or(SetupError::Token)?;
         // The answer is verified below. Nothing secret is sent before.
-        let unverified = Client::builder().addr(&via).skip_verify(true).attempts(1);
+        let unverified = client(identity)?.addr(&via).skip_verify(true).attempts(1);
         let unverified = unverified.build()?;
         let shown = unverified.call(Request::get("sys/cluster/authority"));
         let shown = shown.await?.body.unwrap_or_default();
@@ -202,14 +211,19 @@ enum Answer {
     NotAdded(String),
 }
 
-async fn ask_to_join(joining: &Joining, node: u64, file: &Path) -> Result<Answer, SetupError> {
+async fn ask_to_join(
+    joining: &Joining,
+    node: u64,
+    file: &Path,
+    identity: &[PathBuf],
+) -> Result<Answer, SetupError> {
     let key = NodeKey::load(&joining.key_pem)?;
     let request = json!({
         "token": joining.token,
         "certificate_request": key.request()?,
         "node_id": node,
     });
-    let answer = match call(joining, request).await {
+    let answer = match call(client(identity)?, joining, request).await {
         Err(CallError::Refused(refusal)) if refusal.status == 403 => {
             return Err(SetupError::Invitation);
         }
@@ -228,13 +242,28 @@ async fn ask_to_join(joining: &Joining, node: u64, file: &Path) -> Result<Answer
     Ok(Answer::Certified)
 }
 
-async fn call(joining: &Joining, body: Json) -> Result<Json, CallError> {
-    let client = Client::builder()
+fn client(identity: &[PathBuf]) -> Result<ClientBuilder, SetupError> {
+    if identity.is_empty() {
+        return Ok(Client::builder());
+    }
+    let mut pem = Vec::new();
+    for path in identity {
+        let read = holdfast_text::read_pem(path).map_err(|source| SetupError::File {
+            path: path.clone(),
+            source,
+        })?;
+        pem.extend(read.iter().chain(b"\n"));
+    }
+    Ok(Client::builder().client_cert(pem))
+}
+
+async fn call(builder: ClientBuilder, joining: &Joining, body: Json) -> Result<Json, CallError> {
+    let client = builder
         .addr(&joining.via)
         .ca_cert([joining.ca_pem.as_str(), joining.api_authorities.as_str()].join("\n"))
         .timeout(CALL_TIME)
         .build()
-        .map_err(|_| CallError::InvalidRequest("the address, or a certificate of --ca-cert"))?;
+        .map_err(|_| CallError::InvalidRequest("the address, --ca-cert or --client-cert"))?;
     let answer = client.call(Request::post("sys/cluster/join", body)).await?;
     let data = answer.body.as_ref().and_then(|body| body.get("data"));
     Ok(data.cloned().unwrap_or_default())
@@ -289,7 +318,11 @@ fn read_identity(
 
 /// Asks the cluster to add this node, which runs, until it is a member and has a certificate for its address. Returns only if
 /// that cannot succeed any more.
-pub(crate) async fn become_member(file: &Path, consensus: &Consensus) -> Ended {
+pub(crate) async fn become_member(
+    file: &Path,
+    identity: &[PathBuf],
+    consensus: &Consensus,
+) -> Ended {
     let own_id = consensus.status().node.0;
     let mut last_failure = String::new();
     let mut is_certified = false;
@@ -316,7 +349,7 @@ pub(crate) async fn become_member(file: &Path, consensus: &Consensus) -> Ended {
             tokio::time::sleep(RETRY_PAUSE).await;
             continue;
         }
-        match ask_to_join(&joining, own_id, file).await {
+        match ask_to_join(&joining, own_id, file, identity).await {
             Ok(Answer::Certified) => is_certified = true,
             Ok(Answer::NotAdded(why)) if !is_member => return Ended::NotAdded(why),
             Ok(Answer::NotAdded(_)) => {}

@@ -466,6 +466,7 @@ fn configuration(node: &NewNode) -> Config {
             TlsChoice::Files(TlsFiles {
                 cert_file: bundle(),
                 key_file: bundle(),
+                ..TlsFiles::default()
             }),
         ),
         log: LogSection::default(),
@@ -477,6 +478,7 @@ fn configuration(node: &NewNode) -> Config {
             directory: Some("backups".into()),
         },
         joining: None,
+        join_identity: Vec::new(),
         ignored_variables: Vec::new(),
         commit: "",
         file: None,

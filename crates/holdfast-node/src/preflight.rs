@@ -3,11 +3,10 @@
 //! It only reads: it opens no port, does not lock the data directory, and contacts no seal. So it
 //! can run beside the node.
 
-use crate::certificates::now_s;
-use crate::config::{Config, TlsChoice};
+use crate::certificates::{api_files, now_s};
+use crate::config::Config;
 use crate::reload::without_excerpt;
 use crate::start::load_identity;
-use holdfast_api::TlsFiles;
 use holdfast_connectors::seal::{Seal, check_secret_file};
 use holdfast_transport::certificate_expires_at;
 use rustix::fs::{Access, access};
@@ -17,12 +16,13 @@ use toml::Value;
 use zeroize::Zeroizing;
 
 /// Keys whose files have checks of their own. The node erases the one of `peer.ca_key_file`.
-const CHECKED: [&str; 6] = [
+const CHECKED: [&str; 7] = [
     "peer.ca_file",
     "peer.ca_key_file",
     "peer.cert_file",
     "peer.key_file",
     "api.tls.cert_file",
+    "api.tls.client_ca_file",
     "api.tls.key_file",
 ];
 /// Keys of seals whose files contain credentials.
@@ -78,14 +78,10 @@ impl Preflight {
             Ok(identity) => self.expiry("peer.cert_file", identity.expires_at()),
             Err(error) => self.fail("peer", &error),
         }
-        let TlsChoice::Files(files) = &config.api.tls else {
+        let Some(files) = api_files(config) else {
             return;
         };
-        let tls = TlsFiles {
-            cert_file: files.cert_file.clone(),
-            key_file: files.key_file.clone(),
-        };
-        if let Err(error) = tls.check() {
+        if let Err(error) = files.check() {
             self.fail("api.tls", &error);
         }
         let pem = holdfast_text::read_pem(&files.cert_file).ok();

@@ -24,6 +24,10 @@ impl Process for OwnProcess {
         if let TlsChoice::Files(files) = &config.api.tls {
             listener["tls_cert_file"] = files.cert_file.to_string_lossy().into();
             listener["tls_key_file"] = files.key_file.to_string_lossy().into();
+            if let Some(ca_file) = &files.client_ca_file {
+                listener["tls_require_and_verify_client_cert"] = true.into();
+                listener["tls_client_ca_file"] = ca_file.to_string_lossy().into();
+            }
         }
         let seals = config.seals.iter().map(|seal| (seal.name(), seal.kind()));
         let seals = seals.chain([("shamir", "shamir")]);

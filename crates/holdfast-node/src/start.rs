@@ -163,7 +163,8 @@ impl Drop for RaftThreads {
 }
 
 /// Runs a node until `asked` resolves or the node fails, then stops it in order. When `reload` is
-/// notified, it reopens its audit files and reloads its certificates.
+/// notified, it reopens its audit files and reloads its certificates. `asked` is first polled when the
+/// API accepts connections.
 ///
 /// # Errors
 /// When it cannot start; nothing is left running then.
@@ -220,7 +221,7 @@ async fn run_with(
     let standing = Standing::new(&config)?;
     let started = start_node(raft_threads, config.clone(), budget.waiting, port).await?;
     tracing::info!(node = config.node.id, api = %listener.local_addr(), "started");
-    let joining = config.joining.clone();
+    let (joining, join_identity) = (config.joining.clone(), config.join_identity.clone());
     let Started {
         node,
         transport,
@@ -248,7 +249,7 @@ async fn run_with(
     let ended = tokio::select! {
         () = asked => Ended::Asked,
         why = node.consensus.fatal() => Ended::Fatal(why),
-        ended = become_member(joining.as_deref(), &node.consensus) => ended,
+        ended = become_member(joining.as_deref(), &join_identity, &node.consensus) => ended,
     };
     background.shutdown().await;
     shut_down(&ended, node, stop, serving).await;
@@ -311,9 +312,13 @@ async fn serve(
     serving.join_all().await;
 }
 
-async fn become_member(joining: Option<&Path>, consensus: &Consensus) -> Ended {
+async fn become_member(
+    joining: Option<&Path>,
+    identity: &[PathBuf],
+    consensus: &Consensus,
+) -> Ended {
     match joining {
-        Some(file) => join::become_member(file, consensus).await,
+        Some(file) => join::become_member(file, identity, consensus).await,
         None => std::future::pending().await,
     }
 }
@@ -612,6 +617,7 @@ mod tests {
             log: LogSection::default(),
             audit: AuditSection::default(),
             joining: None,
+            join_identity: Vec::new(),
             ignored_variables: Vec::new(),
             commit: "",
             file: None,

@@ -8,6 +8,7 @@ use holdfast_cli::cli::Global;
 use holdfast_cli::failure::Failure;
 use holdfast_cli::server_commands::ServerCommands;
 use holdfast_memory::{DeathSignal, Hardening};
+use std::path::PathBuf;
 use std::process::{ExitCode, Termination};
 
 pub(crate) const SERVER_COMMANDS: ServerCommands = ServerCommands { declare, run };
@@ -34,6 +35,14 @@ fn run(
             if args.check {
                 return args.check_configuration(out);
             }
+            let file = |flag: Option<PathBuf>, name| {
+                // A variable can name a file that this node gets when it has joined.
+                let variable = global.dialect.variable(name).map(PathBuf::from);
+                flag.or_else(|| variable.filter(|file| file.exists()))
+            };
+            args.identity
+                .extend(file(global.client_cert, "CLIENT_CERT"));
+            args.identity.extend(file(global.client_key, "CLIENT_KEY"));
             (args.ca_cert, args.dialect) = (global.ca_cert, global.dialect);
             Ok(server::run(&args, hardening)?)
         }

@@ -1,9 +1,11 @@
 //! Logins with client certificates over real TLS connections.
 
+use crate::members::{Machine, initialize, invite};
 use holdfast_client::Client;
-use holdfast_tests::{Cluster, eventually};
+use holdfast_tests::{Cluster, binary, eventually};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use serde_json::{Value, json};
+use std::process::Command;
 
 /// An authority and a client with a certificate from it, as PEM with the key.
 fn authority_and_client(name: &str) -> (String, String) {
@@ -72,4 +74,70 @@ async fn follower_accepts_client_certificate() {
     assert_eq!(login().await.err().and_then(|why| why.status()), Some(400));
     std::fs::write(&file, &client).expect("a file");
     eventually("the new certificate", async || login().await.is_ok()).await;
+}
+
+/// Two CAs of the same name, each with a client. OpenSSL before 3.2 gives the clients X.509 version 1.
+const OPENSSL_CLIENTS: &str = "set -e; for n in own other; do
+    openssl req -x509 -newkey ed25519 -nodes -subj /CN=ca -keyout $n.key -out $n.ca
+    openssl req -newkey ed25519 -nodes -subj /CN=app -keyout $n.pem -out $n.csr
+    openssl x509 -req -in $n.csr -CA $n.ca -CAkey $n.key -set_serial 7 >> $n.pem
+done";
+
+#[tokio::test]
+async fn mutual_tls_admits_only_clients_and_nodes_of_the_current_ca() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = |name: &str| dir.path().join(name).display().to_string();
+    let [mut one, mut two, mut blank] = ["1", "2", "3"].map(|name| Machine::new(&dir, name));
+    one.start(&[]);
+    let keys = initialize(&one).await;
+    let invitation = invite(&one, &keys, &["cluster", "invite"]);
+    one.kill();
+    let address = format!("https://{}", one.address);
+    let shell = |script: &str| {
+        let output = Command::new("sh")
+            .args(["-c", script])
+            .arg(binary())
+            .current_dir(&dir)
+            .envs([("HOLDFAST_CACERT", "1/ca.pem"), ("HOLDFAST_ADDR", &address)])
+            .env("HOLDFAST_TOKEN", &keys.root)
+            .output()
+            .expect("a shell");
+        (output.status.success(), format!("{output:?}"))
+    };
+    let cli = |name: &str, words: &str| shell(&format!("\"$0\" {words} --client-cert {name}.pem"));
+    assert!(shell(OPENSSL_CLIENTS).0);
+    let required = "[api.tls]\nrequire_and_verify_client_cert = true\nclient_ca_file = '../own.ca'";
+    one.configure("[api.tls]", required);
+    one.start(&[]);
+    let unseal = format!("write sys/unseal key={}", keys.share);
+    eventually("the unseal", async || cli("own", &unseal).0).await;
+
+    let (_, text) = shell("\"$0\" read sys/health");
+    assert!(text.contains("requires a client certificate"), "{text}");
+    one.await_log("peer sent no certificates").await;
+    let (_, text) = cli("other", "read sys/health");
+    assert!(text.contains("refused the client certificate"), "{text}");
+    eventually("the mount", async || cli("own", "auth enable cert").0).await;
+    for ca in ["other", "own"] {
+        let role = format!("write auth/cert/certs/{ca} certificate=@{ca}.ca");
+        assert!(cli("own", &role).0);
+        assert_eq!(cli("own", "write -f auth/cert/login").0, ca == "own");
+    }
+
+    // A first node that has lost its disk must not create a second cluster.
+    let nodes = format!("--join={},{}", blank.address, one.address);
+    blank.start(&[nodes, format!("--token-file={}", path("absent"))]);
+    blank.await_log("Waiting for an invitation").await;
+    two.variables = vec![("HOLDFAST_CLIENT_CERT", path("own.pem"))];
+    two.start(&invitation);
+    two.await_log("joined; next").await;
+
+    std::fs::write(path("own.ca"), "").expect("a file");
+    one.await_log("no usable PEM certificate").await;
+    let (authority, client) = authority_and_client("next");
+    std::fs::write(path("next.pem"), client).expect("a file");
+    assert!(cli("own", "status").0 && !cli("next", "status").0);
+    std::fs::write(path("own.ca"), authority).expect("a file");
+    eventually("the next CA", async || cli("next", "status").0).await;
+    assert!(!cli("own", "status").0);
 }

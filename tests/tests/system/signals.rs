@@ -1,8 +1,11 @@
 //! SIGHUP and the standard streams of a node.
 
+use crate::members::Machine;
 use holdfast_tests::{Cluster, binary, eventually};
 use serde_json::json;
 use std::fs;
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::process::{Command, Output};
 
 fn log(cluster: &Cluster) -> String {
@@ -104,4 +107,30 @@ async fn discarding_device_does_not_stand_in_for_a_failed_one() {
     fs::remove_file(directory.join("audit.log")).expect("the file");
     fs::create_dir(directory.join("audit.log")).expect("an obstacle");
     cluster.root(1).get("sys/mounts").await.expect(503);
+}
+
+#[tokio::test]
+async fn uninitialized_server_notifies_systemd() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let name = dir.path().join("notify").display().to_string();
+    for (prefix, address) in [
+        ("", SocketAddr::from_pathname(&name)),
+        ("@", SocketAddr::from_abstract_name(&name)),
+    ] {
+        let socket = UnixDatagram::bind_addr(&address.expect("an address")).expect("a socket");
+        let limit = Some(std::time::Duration::from_secs(60));
+        socket.set_read_timeout(limit).expect("a timeout");
+        let next = || {
+            let mut message = [0; 64];
+            let length = socket.recv(&mut message).expect("a notification");
+            message[..length].to_vec()
+        };
+        let mut node = Machine::new(&dir, &format!("node{prefix}"));
+        node.variables = vec![("NOTIFY_SOCKET", format!("{prefix}{name}"))];
+        node.start(&[]);
+        assert_eq!(next(), b"READY=1");
+        node.http().get("sys/health").await.expect(501);
+        node.signal("TERM");
+        assert_eq!(next(), b"STOPPING=1");
+    }
 }

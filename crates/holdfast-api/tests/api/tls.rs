@@ -2,7 +2,7 @@
 
 use crate::scripted::{Scripted, client, serve};
 use holdfast_api::{
-    BindError, Limits, Listener, ListenerOptions, Security, TlsFiles, TrustedProxies,
+    BindError, ClientCerts, Limits, Listener, ListenerOptions, Security, TlsFiles, TrustedProxies,
 };
 use std::path::Path;
 use std::sync::Arc;
@@ -19,6 +19,7 @@ pub(crate) fn certificate(folder: &Path) -> Made {
     let files = TlsFiles {
         cert_file: folder.join("cert.pem"),
         key_file: folder.join("key.pem"),
+        clients: ClientCerts::Optional,
     };
     let cert_pem = made.cert.pem();
     std::fs::write(&files.cert_file, &cert_pem).unwrap();
@@ -151,8 +152,8 @@ async fn tls_error_names_the_file() {
             .contains("none.pem")
     );
     let swapped = TlsFiles {
-        cert_file: files.cert_file.clone(),
         key_file: files.cert_file.clone(),
+        ..files.clone()
     };
     assert!(
         refused("127.0.0.1:0", Security::Tls(swapped))
@@ -160,8 +161,8 @@ async fn tls_error_names_the_file() {
             .contains("cert.pem contains no usable PEM private key")
     );
     let mixed = TlsFiles {
-        cert_file: files.cert_file.clone(),
         key_file: others.key_file,
+        ..files.clone()
     };
     assert!(
         refused("127.0.0.1:0", Security::Tls(mixed))

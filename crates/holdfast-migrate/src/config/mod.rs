@@ -68,8 +68,8 @@ const ADVICE: [(&str, &str); 11] = [
         "list the proxies in api.proxy_protocol_authorized_addrs; use_always would let every client choose its address",
     ),
     (
-        "listener.tls_require_and_verify_client_cert",
-        "the listener does not require client certificates; use the cert auth method, or a proxy",
+        "listener.tls_client_ca_file",
+        "it has no effect without TLS and tls_require_and_verify_client_cert",
     ),
     (
         "listener.x_forwarded_for_client_cert_header",
@@ -338,11 +338,28 @@ impl Translated {
                 "tls.key_file",
                 files.1.unwrap_or_else(|| "node-1.key".to_owned()),
             );
+            self.client_certs(&mut listener);
         }
         listener.parsed("tls_min_version", |version| {
             (version == "tls12").then_some(())
         });
         self.rest("listener.", listener);
+    }
+
+    fn client_certs(&mut self, listener: &mut Block) {
+        if listener.flag("tls_disable_client_certs") == Some(true) {
+            self.set("tls.disable_client_certs", true);
+        }
+        if listener.flag("tls_require_and_verify_client_cert") == Some(true) {
+            self.set("tls.require_and_verify_client_cert", true);
+            match listener.text("tls_client_ca_file") {
+                Some(file) => self.set("tls.client_ca_file", file),
+                None => self.omit(
+                    "listener.tls_client_ca_file",
+                    "the system's CAs are not the default; the node starts only with api.tls.client_ca_file",
+                ),
+            }
+        }
     }
 
     fn proxies(&mut self, listener: &mut Block) {

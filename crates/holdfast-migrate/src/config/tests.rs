@@ -110,3 +110,14 @@ fn directory_has_the_files_that_vault_reads() {
     }
     assert_eq!(super::files(dir.path()).unwrap(), all[..2]);
 }
+
+#[test]
+fn client_certificates_stay_required_with_or_without_a_ca_file() {
+    for (ca, omitted) in [("tls_client_ca_file = \"a\"", 0), ("", 1)] {
+        let hcl = format!("listener \"tcp\" {{ tls_require_and_verify_client_cert = 1 {ca} }}");
+        let out = translate(&hcl).unwrap();
+        assert!(out.toml.contains("require_and_verify_client_cert = true"));
+        assert!(out.toml.contains(&ca.replace("tls_", "tls.")));
+        assert_eq!(out.omitted.len(), omitted, "{out:?}");
+    }
+}

@@ -62,6 +62,7 @@ impl Config {
             .check_peer(member)
             .and_then(|()| self.check_read_leases())
             .and_then(|()| self.api.check_proxies())
+            .and_then(|()| self.check_api_tls())
             .and_then(|()| self.limits.check())
             .and_then(|()| self.check_telemetry());
         if let Err((key, message)) = checked {
@@ -76,13 +77,26 @@ impl Config {
                 return refuse("seal.name", "must be unique");
             }
         }
-        if matches!(self.api.tls, TlsChoice::Word(_)) && !self.api.listen.ip().is_loopback() {
-            return refuse(
+        Ok(())
+    }
+
+    fn check_api_tls(&self) -> Result<(), (&'static str, &'static str)> {
+        let TlsChoice::Files(tls) = &self.api.tls else {
+            if self.api.listen.ip().is_loopback() {
+                return Ok(());
+            }
+            return Err((
                 "api.tls",
                 "must contain cert_file and key_file; \"off\" is only allowed if api.listen is a loopback address",
-            );
-        }
-        Ok(())
+            ));
+        };
+        let message = match (tls.require_and_verify_client_cert, &tls.client_ca_file) {
+            (true, _) if tls.disable_client_certs => "contradicts api.tls.disable_client_certs",
+            (true, None) => "requires api.tls.client_ca_file",
+            (false, Some(_)) => "must be true if api.tls.client_ca_file is set",
+            _ => return Ok(()),
+        };
+        Err(("api.tls.require_and_verify_client_cert", message))
     }
 
     fn check_peer(&self, own: &Member) -> Result<(), (&'static str, &'static str)> {
@@ -228,6 +242,21 @@ mod tests {
         for value in ["false", "\"on\"", "{ cert_file = \"api.pem\" }"] {
             let error = Config::parse(&GOOD.replace("\"off\"", value)).unwrap_err();
             assert!(error.contains(expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn contradictory_client_certificate_keys_are_named() {
+        for (is_required, more, key) in [
+            (true, "", "client_ca_file"),
+            (false, ", client_ca_file = 'a'", "client_ca_file"),
+            (true, ", disable_client_certs = true", "disable_client"),
+        ] {
+            let require = "require_and_verify_client_cert";
+            let tls = format!("{{cert_file='c', key_file='k', {require}={is_required}{more}}}");
+            let config = Config::parse(&GOOD.replace("\"off\"", &tls)).unwrap();
+            let error = config.check().unwrap_err().to_string();
+            assert!(error.contains(require) && error.contains(key), "{error}");
         }
     }
 

@@ -48,6 +48,9 @@ pub struct Config {
     /// File of a node that is joining a cluster and not a member yet.
     #[serde(skip)]
     pub joining: Option<PathBuf>,
+    /// Files with the client certificate and key with which this node joins.
+    #[serde(skip)]
+    pub join_identity: Vec<PathBuf>,
     /// Advice on variables that look like keys but set none. They do not stop a node, because they can be meant for a
     /// script around it.
     #[serde(skip)]
@@ -241,7 +244,7 @@ pub struct PeerSection {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(
     untagged,
-    expecting = "api.tls must be \"off\" or a table with cert_file and key_file"
+    expecting = "api.tls must be \"off\" or a table with cert_file and key_file, and optionally client_ca_file and the booleans require_and_verify_client_cert and disable_client_certs"
 )]
 pub enum TlsChoice {
     /// `"off"`: plain HTTP, only allowed on loopback addresses.
@@ -258,14 +261,23 @@ pub enum TlsWord {
     Off,
 }
 
-/// The TLS certificate of the API listener.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// The TLS certificate of the API listener, and what it requires of clients.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TlsFiles {
     /// Certificate chain, in PEM.
     pub cert_file: PathBuf,
     /// Private key, in PEM.
     pub key_file: PathBuf,
+    /// Whether every client needs a certificate from a CA in `client_ca_file` (mutual TLS).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub require_and_verify_client_cert: bool,
+    /// CA certificates for `require_and_verify_client_cert`, in PEM.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_ca_file: Option<PathBuf>,
+    /// Whether clients are never asked for a certificate. They then cannot log in with one.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub disable_client_certs: bool,
 }
 
 /// Logging to standard error.
@@ -477,6 +489,7 @@ impl Config {
         ];
         if let TlsChoice::Files(files) = &mut self.api.tls {
             paths.extend([&mut files.cert_file, &mut files.key_file]);
+            paths.extend(&mut files.client_ca_file);
         }
         paths.extend(&mut self.audit.directory);
         paths.extend(&mut self.audit.allowed_directories);

@@ -31,11 +31,20 @@ const KEYS: &[(&str, &str)] = &[
         "api.proxy_protocol_behavior, without use_always; list the proxies",
     ),
     ("listener.tls_cert_file", "api.tls.cert_file"),
+    ("listener.tls_client_ca_file", "api.tls.client_ca_file"),
     (
         "listener.tls_disable",
         "api.tls = \"off\", only on loopback",
     ),
+    (
+        "listener.tls_disable_client_certs",
+        "api.tls.disable_client_certs",
+    ),
     ("listener.tls_key_file", "api.tls.key_file"),
+    (
+        "listener.tls_require_and_verify_client_cert",
+        "api.tls.require_and_verify_client_cert",
+    ),
     (
         "listener.x_forwarded_for_authorized_addrs",
         "api.x_forwarded_for_authorized_addrs, an array",

@@ -2,9 +2,10 @@
 
 use super::ServerArgs;
 use anyhow::{Context, bail, ensure};
+use holdfast_cli::failure::client_cert_hint;
 use holdfast_cli::output::print_stderr;
-use holdfast_cli::{input, signals};
-use holdfast_client::Client;
+use holdfast_cli::{input, signals, systemd};
+use holdfast_client::{CallError, Client};
 use holdfast_node::{Config, JoinOptions, NodeAddress, NodeDir, SetupError};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -174,6 +175,8 @@ async fn first_start_of_service(
         may_create = false;
         if !is_waiting {
             is_waiting = true;
+            // The wait has no limit, and must not block `systemctl start`.
+            systemd::notify("READY=1");
             print_stderr(&format!(
                 "Waiting for an invitation in {}. `holdfast cluster invite` on a member creates one.",
                 file.display()
@@ -184,20 +187,19 @@ async fn first_start_of_service(
 }
 
 /// Whether one of the nodes belongs to an initialized cluster. What they say is not verified: it can only prevent that a
-/// cluster is created.
+/// cluster is created. A node that requires a client certificate counts as initialized.
 async fn exists(nodes: &[NodeAddress]) -> bool {
     for node in nodes {
         let client = Client::builder().addr(node.url()).skip_verify(true);
         let Ok(client) = client.attempts(1).timeout(ASK_TIME).build() else {
             continue;
         };
-        if client
-            .sys()
-            .seal_status()
-            .await
-            .is_ok_and(|status| status.initialized)
-        {
-            return true;
+        match client.sys().seal_status().await {
+            Ok(status) if status.initialized => return true,
+            // With TLS 1.3, a refusal can look like a connection that closes after the handshake.
+            Err(CallError::NoAnswer { source, .. }) if !source.is_timeout() => return true,
+            Err(error) if format!("{error:?}").contains("CertificateRequired") => return true,
+            _ => {}
         }
     }
     false
@@ -218,7 +220,7 @@ pub(super) async fn start_over(args: &ServerArgs) -> anyhow::Result<Config> {
     );
     let dir = NodeDir::new(&args.data_dir);
     dir.reset()?;
-    dir.join(None).await?;
+    dir.join(None, &args.identity).await?;
     created(&dir)
 }
 
@@ -244,7 +246,7 @@ async fn join(
             tls_names: args.tls_names.clone(),
             api_authorities: api_authorities.clone(),
         };
-        match (dir.join(Some(options)).await, others.next()) {
+        match (dir.join(Some(options), &args.identity).await, others.next()) {
             (Ok(()), _) => break,
             // Another node may be reachable, unsealed and in the right cluster.
             (Err(SetupError::Call(_) | SetupError::OtherCluster(_)), Some(next)) => via = next,
@@ -280,6 +282,9 @@ fn api_authorities(args: &ServerArgs) -> anyhow::Result<String> {
 
 fn explained(error: SetupError) -> anyhow::Error {
     let error = anyhow::Error::from(error);
+    if let Some(hint) = client_cert_hint(&format!("{error:#}")) {
+        return anyhow::anyhow!("{error:#}\n{hint}");
+    }
     if format!("{error:#}").contains("UnknownIssuer") {
         return anyhow::anyhow!(
             "{error:#}\nThat node's API certificate is not from the cluster CA: pass its CA certificate with --ca-cert FILE or HOLDFAST_CACERT."

@@ -6,7 +6,7 @@ mod first_start;
 use anyhow::Context;
 use clap::Args;
 use holdfast_cli::dialect::Dialect;
-use holdfast_cli::signals;
+use holdfast_cli::{signals, systemd};
 use holdfast_memory::{DeathSignal, Hardening, Protection};
 use holdfast_node::{Config, Ended, NodeDir};
 use std::path::PathBuf;
@@ -82,6 +82,9 @@ pub(crate) struct ServerArgs {
     /// The flag that all commands have: who issued the certificate of the API through which this node joins.
     #[arg(skip)]
     pub(super) ca_cert: Option<PathBuf>,
+    /// The files of --client-cert and --client-key, with which this node joins.
+    #[arg(skip)]
+    pub(super) identity: Vec<PathBuf>,
     #[arg(skip)]
     pub(super) dialect: Dialect,
     /// Exit when the parent process exits. For development clusters and tests.
@@ -148,8 +151,9 @@ pub(crate) fn run(args: &ServerArgs, hardening: &Hardening) -> anyhow::Result<Ex
     ));
     loop {
         config.commit = holdfast_cli::version::COMMIT;
+        config.join_identity.clone_from(&args.identity);
         let ended = runtime.block_on(async {
-            let shutdown = signals::shutdown()?;
+            let shutdown = systemd::ready_until(signals::shutdown()?);
             anyhow::Ok(Box::pin(holdfast_node::run(config, shutdown, Arc::clone(&reload))).await?)
         })?;
         match ended {
