@@ -5,7 +5,8 @@ use crate::derived::Reads;
 use crate::txn::{CommitError, Committed, Txn, TxnError};
 use crate::unshared::OptionalRead;
 use futures::FutureExt as _;
-use holdfast_machine::{Command, Key, KeyHash, Outcome, ProposeError};
+use holdfast_machine::{AttemptMark, Command, Key, KeyHash, Outcome, ProposeError};
+use holdfast_types::TxnId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +34,22 @@ struct RowVersions {
 }
 
 impl Txn {
+    /// Gives the transaction an id. Of several transactions with one id, only the first one that reaches the log can take
+    /// effect, and the others get its outcome. The id must be new after the index that it contains. With a mark,
+    /// it is proposed even if it has no writes.
+    pub fn identify(&mut self, id: TxnId, mark: Option<AttemptMark>) {
+        self.id = Some(Box::new((id, mark)));
+    }
+
+    /// The outcome of the transaction with this id, as far as this view shows.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn outcome_of(&self, id: TxnId) -> Result<Option<Outcome>, TxnError> {
+        let found = holdfast_machine::outcome_of(&*self.view, id)?;
+        Ok(found.map(|(_, outcome)| outcome))
+    }
+
     /// The stored keys of the rows that it writes, and whether each write is blind.
     pub fn written_keys(&self) -> impl Iterator<Item = (&[u8], bool)> {
         let records = self

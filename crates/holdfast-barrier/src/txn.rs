@@ -16,7 +16,7 @@ use crate::tally::Tally;
 use crate::unshared::OptionalRead;
 use holdfast_crypto::{AuditKey, Keyring, RecordContext};
 use holdfast_machine::{
-    ANY_INDEX, Calendar, Delete, FormatGate, Key, Outcome, Put, Replica, Row, StorageFault,
+    ANY_INDEX, AttemptMark, Calendar, Delete, FormatGate, Key, Put, Replica, Row, StorageFault,
     SystemKey, Transaction, View, Write,
 };
 use holdfast_memory::SecretKey;
@@ -156,7 +156,7 @@ pub struct Txn {
     /// Counted when it commits.
     pub(crate) tallies: Vec<Tally>,
     /// See [`Txn::identify`].
-    id: Option<TxnId>,
+    pub(crate) id: Option<Box<(TxnId, Option<AttemptMark>)>>,
 }
 
 /// Room for keys and values in a transaction. The rest is for its read set.
@@ -201,21 +201,6 @@ impl Txn {
     /// Counts an event for the metrics when the transaction commits.
     pub fn tally(&mut self, event: Tally) {
         self.tallies.push(event);
-    }
-
-    /// Gives the transaction an id. Of several transactions with one id, only the first one that reaches the log can take
-    /// effect, and the others get its outcome. The id must be new after the index that it contains.
-    pub const fn identify(&mut self, id: TxnId) {
-        self.id = Some(id);
-    }
-
-    /// The outcome of the transaction with this id, as far as this view shows.
-    ///
-    /// # Errors
-    /// When the disk fails.
-    pub fn outcome_of(&self, id: TxnId) -> Result<Option<Outcome>, TxnError> {
-        let found = holdfast_machine::outcome_of(&*self.view, id)?;
-        Ok(found.map(|(_, outcome)| outcome))
     }
 
     /// How old the view was at most when this began, milliseconds; `None` when the node could not tell.
@@ -618,10 +603,15 @@ impl Txn {
     /// Returns `None` if there is nothing to write.
     pub(crate) fn encrypt(&self, mut system: Vec<Write>) -> Result<Option<Transaction>, TxnError> {
         system.extend(self.system.iter().cloned());
-        if self.writes.is_empty() && system.is_empty() {
+        let (id, mark) = self.id.as_deref().copied().unzip();
+        let mark = mark.flatten();
+        if self.writes.is_empty() && system.is_empty() && mark.is_none() {
             return Ok(None);
         }
         let mut asserts = self.commit_asserts()?;
+        if let Some(mark) = mark {
+            asserts.insert(0, mark.to_assert());
+        }
         // A manual seal must stop every write that was evaluated before it. A rotation writes the row itself.
         let epoch = SystemKey::SealEpoch.to_bytes();
         if !system.iter().any(|write| write.key() == epoch) {
@@ -631,7 +621,7 @@ impl Txn {
         let mut random = [0; 8];
         self.fill_random(&mut random);
         let mut transaction = Transaction {
-            txn_id: self.id.unwrap_or_else(|| TxnId::new(self.index(), random)),
+            txn_id: id.unwrap_or_else(|| TxnId::new(self.index(), random)),
             proposed_at_ms: 0,
             asserts,
             writes: writes.chain(system).collect(),

@@ -215,4 +215,7 @@ impl FormatGate {
     pub const HOLDER_PROPOSALS: Self = Self::since(17);
     /// The cluster CA and the audit key can be rotated, and a restore notes the keys that it revives.
     pub const TRUST_ROTATION: Self = Self::since(17);
+
+    /// Any write can have an idempotency key and a deadline.
+    pub const ATTEMPT_MARKS: Self = Self::since(18);
 }

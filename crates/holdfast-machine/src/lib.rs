@@ -7,6 +7,7 @@
 //! 3. Stop the node after a [`StorageFault`]. All other refusals are [`Outcome`]s.
 //! 4. Answer clients only with the outcome of a committed entry.
 
+mod attempt;
 mod batch;
 mod calendar;
 mod command;
@@ -28,6 +29,7 @@ mod scalars;
 pub mod testing;
 mod validate;
 
+pub use attempt::{AttemptMark, ResponseShape};
 pub use batch::{Batch, Table};
 pub use calendar::{Calendar, TimeJump};
 pub use command::{

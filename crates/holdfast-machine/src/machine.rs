@@ -8,6 +8,7 @@
 //! - The clock never goes back.
 //! - A refused transaction changes nothing but the remembered outcomes.
 
+use crate::attempt::AttemptMark;
 use crate::batch::{Batch, Table};
 use crate::calendar::{Calendar, PAUSE_MS};
 use crate::command::{ANY_INDEX, Command, Malformed, Outcome, Put, Transaction, Write};
@@ -176,7 +177,14 @@ impl Machine {
         if let Some(outcome) = self.outcomes.find(table, batch, id)? {
             return Ok(outcome);
         }
-        let outcome = match check(table, batch, index, txn, self.has_revision)? {
+        let outcome = match check(
+            table,
+            batch,
+            index,
+            self.scalars.time_ms,
+            txn,
+            self.has_revision,
+        )? {
             Check::Refused(outcome) => outcome,
             Check::Passed(replaced) => {
                 for (write, old) in txn.writes.iter().zip(replaced) {
@@ -266,6 +274,7 @@ fn check(
     table: &impl Table,
     batch: &Batch,
     index: u64,
+    time_ms: u64,
     txn: &Transaction<impl AsRef<[u8]>>,
     has_revision: bool,
 ) -> Result<Check, StorageFault> {
@@ -275,7 +284,11 @@ fn check(
     if !is_in_window(index, txn.txn_id) {
         return Ok(Check::Refused(Outcome::OutsideWindow));
     }
-    for (key, written_at) in &txn.asserts {
+    let mark = AttemptMark::of(txn);
+    if mark.is_some_and(|mark| time_ms >= mark.deadline_ms) {
+        return Ok(Check::Refused(Outcome::late()));
+    }
+    for (key, written_at) in &txn.asserts[usize::from(mark.is_some())..] {
         let key = key.as_ref();
         if batch.written_at(table, key)? != *written_at {
             return Ok(conflict(key));

@@ -56,6 +56,17 @@ async fn record(fixture: &Path, format: u32) {
         .back_up_continuously(json!({}))
         .await
         .expect("the archive");
+    // A late attempt and a timely one, whose marks the log and the archive keep.
+    for (deadline, status) in [(0, 503), (u64::MAX, 204)] {
+        let keyed = cluster
+            .root(1)
+            .with_header("idempotency-key", &format!("1.{deadline:016}"));
+        let write = keyed.with_header("x-holdfast-deadline", &deadline.to_string());
+        write
+            .post("sys/mounts/keyed", json!({ "type": "kv" }))
+            .await
+            .expect(status);
+    }
     let requests = everything::write(&cluster.root(1), &postgres, format).await;
     cluster.wait_for_archive(1).await.expect("the archive");
     let key = HolderKey::generate();

@@ -5,7 +5,7 @@ use crate::cluster::own_state::OwnState;
 use holdfast_audit::Devices;
 use holdfast_barrier::Barrier;
 use holdfast_contract::{Fields, Refusal, Reply};
-use holdfast_machine::{DiskRoom, MemberStatus, ReplicaStatus, Role};
+use holdfast_machine::{DiskRoom, FormatGate, MemberStatus, ReplicaStatus, Role};
 use holdfast_readiness::health::{ClusterHealth, NodeFault, SILENT_MS};
 use holdfast_types::NodeId;
 use holdfast_wire::{DiskLevel, HaMember, MemberView, NodeHealth, response};
@@ -101,7 +101,7 @@ pub(crate) fn health(
 pub(crate) fn leader(barrier: &Barrier) -> Json {
     let status = barrier.replica().status();
     let leader = status.leader.and_then(|id| member(&status, id));
-    json!({
+    let mut body = json!({
         "ha_enabled": true,
         "is_self": status.role == Role::Leader,
         "active_time": "0001-01-01T00:00:00Z",
@@ -113,7 +113,16 @@ pub(crate) fn leader(barrier: &Barrier) -> Json {
         "raft_applied_index": status.applied,
         "raft_term": status.term,
         "leader_id": status.leader.map(|id| id.0),
-    })
+    });
+    // Clients conclude from it that every node accepts their idempotency keys.
+    if let Ok(view) = barrier.replica().view()
+        && view
+            .format()
+            .is_ok_and(|format| FormatGate::ATTEMPT_MARKS.is_open_at(format))
+    {
+        body["cluster_time_ms"] = view.position().time_ms.into();
+    }
+    body
 }
 
 /// The input of the health model, in the order of the status.

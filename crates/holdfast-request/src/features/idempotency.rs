@@ -10,19 +10,27 @@
 //! - An id depends on the token and the whole request. Nobody can use up the id of another client.
 //! - The header contains an index that the client saw before its first attempt. The ids are new
 //!   after it.
-//! - The response is derived from the log entry that took effect, whichever attempt made it.
+//! - The [`AttemptMark`] in the log entry says which attempt took effect. Only that one has its own
+//!   response. The others can repeat an empty one, and derive that of a KV write from the entry.
+//! - A final answer without a write first uses up the key with a transaction that is late.
+//!   Otherwise an unanswered attempt could still commit after that answer.
+//! - Of a request with several transactions, only the first has the id.
 
 use crate::base::index;
 use crate::base::request::Request;
 use crate::seal::keyring;
 use holdfast_barrier::{Barrier, CommitError, HmacPurpose, Txn};
-use holdfast_contract::{Class, Events, InlineAuth, Kind, MountChange, Refusal, Reply, mounts};
-use holdfast_machine::Outcome;
+use holdfast_contract::{
+    Class, Events, InlineAuth, Kind, MountChange, Refusal, Reply, Route, mounts,
+};
+use holdfast_machine::{AttemptMark, FormatGate, Outcome, ResponseShape};
 use holdfast_types::TxnId;
 use holdfast_types::limits::DEDUPE_ENTRIES;
 use zeroize::Zeroizing;
 
 const HEADER: &str = "idempotency-key";
+const ATTEMPT_HEADER: &str = "x-holdfast-attempt";
+const DEADLINE_HEADER: &str = "x-holdfast-deadline";
 /// Length of the part that the client chooses.
 const KEY_LENGTHS: std::ops::RangeInclusive<usize> = 16..=128;
 /// Maximum number of evaluations of a request with an `Idempotency-Key`, across all nodes.
@@ -31,26 +39,75 @@ const EVALUATIONS_MAX: u32 = 64;
 /// for the time until the last attempt.
 const KEY_ENTRIES_MAX: u64 = DEDUPE_ENTRIES / 2;
 
+const IMPOSSIBLE: &str = "needs a token without inline authentication, and before data format 18 a KV secret without response wrapping";
+const APPLIED: Refusal = Refusal::Precondition {
+    reason: "ALREADY_APPLIED",
+    text: "an earlier attempt of this request was applied, but its response was lost and is not stored; do not repeat it",
+};
+
 /// The identity of a write that can be repeated.
 pub(crate) struct Idempotent {
     /// Index that the client saw before its first attempt.
     seen: u64,
     /// Keyed hash of the request.
     request: [u8; 32],
-    events: &'static Events,
+    /// Derives the response, if it is that of a KV write.
+    events: Option<&'static Events>,
+    /// That of this attempt; `None` before format 18.
+    mark: Option<AttemptMark>,
+}
+
+/// What the client says about its other attempts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Attempt {
+    /// None is unanswered.
+    First,
+    Repeated,
+    /// The client sends the same headers each time, as `curl --retry` does.
+    Unstated,
 }
 
 /// What became of the earlier attempts of a write.
 enum Earlier {
     AppliedAt(u64),
-    NotApplied { next: TxnId },
+    NotApplied {
+        next: TxnId,
+    },
+    /// None took effect, and none can.
+    UsedUp,
+}
+
+/// What follows the transaction of an evaluation.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sequel {
+    Response,
+    /// Work that begins with this commit.
+    MoreWork,
+    /// Work that no commit precedes, such as a node action.
+    Action,
+}
+
+/// An evaluation of a request that has an `Idempotency-Key`.
+pub(crate) struct KeyedEvaluation<'a> {
+    pub(crate) request: &'a Request,
+    pub(crate) kind: Option<&'static Kind>,
+    pub(crate) is_authenticated: bool,
+    pub(crate) result: Result<&'a Reply, &'a Refusal>,
+    pub(crate) sequel: Sequel,
+}
+
+/// What an `Idempotency-Key` requires of a commit.
+pub(crate) enum KeyedCommit {
+    /// No earlier attempt took effect, but a concurrent one may.
+    Write(Idempotent),
+    /// The result is final only when a late transaction has this id.
+    UseUp(TxnId),
 }
 
 /// How an `Idempotency-Key` affects a request.
 pub(crate) enum Prepared {
     No,
-    /// No earlier attempt took effect. The response is derived after the commit.
-    First(Idempotent),
+    Commit(KeyedCommit),
     /// The response to the earlier attempt that took effect.
     Repeated(Box<Reply>),
 }
@@ -59,25 +116,90 @@ fn invalid(what: &str) -> Refusal {
     Refusal::Invalid(format!("header Idempotency-Key: {what}"))
 }
 
-fn unknown(why: &str) -> Refusal {
-    CommitError::Unknown(why.to_owned()).into()
+/// Clients recognize the words at the end, and stop retrying.
+fn unknown_for_good(why: &str) -> Refusal {
+    CommitError::Unknown(format!("{why}, so it cannot be repeated")).into()
+}
+
+/// Clients recognize the words "is used up", and take a new key.
+fn used_up() -> Refusal {
+    let text = "nothing was written, and the Idempotency-Key is used up or past its deadline; try again with a new one";
+    Refusal::Unavailable(text.to_owned())
+}
+
+pub(crate) fn has_key(request: &Request) -> bool {
+    request.client.headers.contains_key(HEADER)
+}
+
+/// A client must not rely on a deadline that nothing enforces.
+pub(crate) fn check_deadline(request: &Request) -> Result<(), Refusal> {
+    match request.client.headers.contains_key(DEADLINE_HEADER)
+        && !has_key(request)
+        && request.approved.is_none()
+    {
+        true => Err(invalid("is required with X-Holdfast-Deadline")),
+        false => Ok(()),
+    }
+}
+
+/// Whether a route issues credentials that expire, so that a second one does no harm.
+pub(crate) fn issues_credentials(route: &Route) -> bool {
+    let mut segments = route.pattern.rsplit('/');
+    segments.next() == Some("{name}")
+        && matches!(segments.next(), Some("creds" | "sts" | "issue" | "sign"))
+}
+
+/// Refuses the repetition of a request of which the cluster cannot tell whether it was carried out.
+pub(crate) fn refuse_repetition(request: &Request) -> Result<(), Refusal> {
+    match has_key(request) && Attempt::of(request)? == Attempt::Repeated {
+        true => Err(unknown_for_good(
+            "the request has no valid token or is not a transaction",
+        )),
+        false => Ok(()),
+    }
+}
+
+impl Attempt {
+    fn of(request: &Request) -> Result<Self, Refusal> {
+        match request.client.headers.get(ATTEMPT_HEADER) {
+            None => Ok(Self::Unstated),
+            Some(value) if value == "first" => Ok(Self::First),
+            Some(value) if value == "repeated" => Ok(Self::Repeated),
+            Some(_) => Err(Refusal::Invalid(
+                "header X-Holdfast-Attempt: must be `first` or `repeated`".to_owned(),
+            )),
+        }
+    }
+}
+
+/// The log index and the random part.
+fn parse_key(request: &Request) -> Option<(u64, &str)> {
+    let (seen, key) = request
+        .client
+        .headers
+        .get(HEADER)?
+        .to_str()
+        .ok()?
+        .split_once('.')?;
+    let seen = index::decode(seen).or_else(|| seen.parse().ok())?;
+    KEY_LENGTHS.contains(&key.len()).then_some((seen, key))
 }
 
 impl Idempotent {
-    fn of(txn: &Txn, request: &Request, events: &'static Events) -> Result<Self, Refusal> {
-        let value = request.client.headers.get(HEADER);
-        let given = value.and_then(|value| value.to_str().ok()?.split_once('.'));
-        let given = given.filter(|(_, key)| KEY_LENGTHS.contains(&key.len()));
-        let number = |text: &str| index::decode(text).or_else(|| text.parse().ok());
-        let given = given.and_then(|(seen, key)| Some((number(seen)?, key)));
-        let (seen, key) = given.ok_or_else(|| {
+    fn of(txn: &Txn, evaluation: &KeyedEvaluation<'_>, attempt: Attempt) -> Result<Self, Refusal> {
+        let request = evaluation.request;
+        let (seen, key) = parse_key(request).ok_or_else(|| {
             invalid("must be a log index (`raft_applied_index` of sys/leader, or an X-Vault-Index), a dot, and 16 to 128 random characters")
         })?;
-        if seen > txn.index() {
-            return Err(Refusal::Behind);
-        }
-        if txn.index() - seen > KEY_ENTRIES_MAX {
-            return Err(unknown("the index in the Idempotency-Key is too old"));
+        match txn.index().checked_sub(seen) {
+            None => return Err(Refusal::Behind),
+            Some(..=KEY_ENTRIES_MAX) => {}
+            Some(_) if attempt == Attempt::First => return Err(used_up()),
+            Some(_) => {
+                return Err(unknown_for_good(
+                    "the index in the Idempotency-Key is too old",
+                ));
+            }
         }
         let body = serde_json::to_string(&(&request.body, &request.query))
             .map_err(|_| Refusal::Internal("body of a request"))?;
@@ -92,7 +214,8 @@ impl Idempotent {
         Ok(Self {
             seen,
             request: txn.hmac(HmacPurpose::IDEMPOTENT_REQUEST, &[&message]),
-            events,
+            events: evaluation.events(),
+            mark: evaluation.mark(txn)?,
         })
     }
 
@@ -113,83 +236,149 @@ impl Idempotent {
             let id = self.id(txn, number);
             match txn.outcome_of(id)? {
                 Some(Outcome::Applied { index }) => return Ok(Earlier::AppliedAt(index)),
+                Some(outcome) if outcome.is_late() => break,
                 Some(_) => {}
                 None => return Ok(Earlier::NotApplied { next: id }),
             }
         }
-        let text =
-            "too many conflicts with concurrent writes; try again with a new Idempotency-Key";
-        Err(Refusal::Unavailable(text.to_owned()))
+        Ok(Earlier::UsedUp)
     }
 
-    /// The response to the write that took effect at an index.
-    pub(crate) fn response(&self, barrier: &Barrier, index: u64) -> Result<Reply, Refusal> {
-        let rewritten = keyring::Progress::name();
+    /// The response to the write that took effect at an index; `None` if that was this attempt.
+    pub(crate) fn response(&self, barrier: &Barrier, index: u64) -> Result<Option<Reply>, Refusal> {
         // Other errors would tell the client that nothing was written.
-        let Ok(Some((txn, mut changes))) = barrier.changes_at(index, &rewritten) else {
-            return Err(unknown("its response can no longer be read"));
-        };
+        let unreadable = || CommitError::Unknown("its response can no longer be read".to_owned());
+        let log = barrier.replica().read_log(index.saturating_sub(1), 0);
+        let mut entries = log.into_iter().flatten().flat_map(|log| log.transactions);
+        let (_, entry) = entries
+            .find(|(at, _)| *at == index)
+            .ok_or_else(unreadable)?;
+        let mark = AttemptMark::of(&entry);
+        match mark.map(|mark| mark.response) {
+            Some(_) if mark == self.mark => return Ok(None),
+            Some(ResponseShape::Empty) => return Ok(Some(Reply::none())),
+            Some(ResponseShape::Unfinished) => {
+                return Err(unknown_for_good(
+                    "an earlier attempt has begun the request, which has several steps",
+                ));
+            }
+            Some(ResponseShape::Content) | None => {}
+        }
+        let events = self.events.ok_or(APPLIED)?;
+        let changes = barrier.changes_at(index, &keyring::Progress::name());
+        let (txn, mut changes) = changes.ok().flatten().ok_or_else(unreadable)?;
         // The request may also have changed records of built-in mounts, which the engine must not see.
         changes.records.retain(|record| {
             let id = record.name.segments().first();
             id.is_some_and(|id| id.parse().is_ok_and(|id| !mounts::BUILTIN.contains(&id)))
         });
-        Ok(Reply {
-            data: (self.events.response)(txn.calendar(), &MountChange::all(&txn, &changes.records)),
-            ..Reply::none()
-        })
+        match (events.response)(txn.calendar(), &MountChange::all(&txn, &changes.records)) {
+            None if mark.is_some() => Err(APPLIED),
+            data => Ok(Some(Reply {
+                data,
+                ..Reply::none()
+            })),
+        }
     }
 }
 
-/// Gives the transaction of an idempotent write its ID, or discards its writes if an earlier attempt
-/// took effect. `is_single` says that the request needs nothing but this commit.
-pub(crate) fn prepare(
-    barrier: &Barrier,
-    txn: &mut Txn,
-    request: &Request,
-    kind: Option<&Kind>,
-    result: Result<&Reply, &Refusal>,
-    is_single: bool,
-) -> Result<Prepared, Refusal> {
-    let may_repeat = match result {
-        // The request only waits for approval.
-        Ok(reply) if reply.wrap.is_some() && request.client.wrap_ttl.is_none() => false,
-        Ok(_) => txn.has_writes(),
-        // After the first attempt, a check-and-set fails.
-        Err(Refusal::Invalid(_) | Refusal::NotFound | Refusal::Gone(_)) => true,
-        Err(_) => false,
-    };
-    if !may_repeat || !request.client.headers.contains_key(HEADER) {
-        return Ok(Prepared::No);
+impl KeyedEvaluation<'_> {
+    /// A derived response is never wrapped, and is not for a token that has ended.
+    fn events(&self) -> Option<&'static Events> {
+        let engine = self.kind.filter(|kind| kind.class == Class::Secret)?;
+        engine
+            .events
+            .filter(|_| self.is_authenticated && self.request.client.wrap_ttl.is_none())
     }
-    // With inline authentication, each attempt has another token and would be another write.
-    let has_own_token = request.client.inline_auth == InlineAuth::No;
-    let engine = kind.filter(|kind| kind.class == Class::Secret);
-    let events = engine.and_then(|kind| kind.events);
-    let events = events.filter(|_| has_own_token && request.client.wrap_ttl.is_none());
-    let Some(events) = events else {
-        return match result {
-            Ok(_) => Err(invalid(
-                "is possible only for secrets of a KV engine, without response wrapping and inline authentication",
-            )),
-            Err(_) => Ok(Prepared::No),
+
+    fn mark(&self, txn: &Txn) -> Result<Option<AttemptMark>, Refusal> {
+        let has_marks = txn.supports(FormatGate::ATTEMPT_MARKS)?;
+        let deadline_ms = match self.request.client.headers.get(DEADLINE_HEADER) {
+            None => Some(u64::MAX),
+            Some(value) => value
+                .to_str()
+                .ok()
+                .and_then(|text| text.parse().ok())
+                .filter(|_| has_marks),
         };
-    };
-    let write = Idempotent::of(txn, request, events)?;
-    match (write.look_back(txn)?, result) {
-        (Earlier::AppliedAt(index), _) => {
-            txn.discard_writes();
-            Ok(Prepared::Repeated(Box::new(
-                write.response(barrier, index)?,
-            )))
+        let text = "header X-Holdfast-Deadline: must be `cluster_time_ms` of sys/leader plus a number of milliseconds";
+        let deadline_ms = deadline_ms.ok_or_else(|| Refusal::Invalid(text.to_owned()))?;
+        let response = match self.result {
+            _ if self.sequel != Sequel::Response => ResponseShape::Unfinished,
+            Ok(Reply {
+                data: None,
+                auth: None,
+                lease: None,
+                wrap: None,
+                status: None,
+                parts: None,
+                ..
+            }) => ResponseShape::Empty,
+            _ => ResponseShape::Content,
+        };
+        let mut nonce = [0; 8];
+        txn.fill_random(&mut nonce);
+        Ok(has_marks.then_some(AttemptMark {
+            nonce,
+            response,
+            deadline_ms,
+        }))
+    }
+
+    /// Gives the transaction its ID, or discards its writes if it must not take effect.
+    pub(crate) fn prepare(&self, barrier: &Barrier, txn: &mut Txn) -> Result<Prepared, Refusal> {
+        let (request, attempt) = (self.request, Attempt::of(self.request)?);
+        let writes = self.result.is_ok() && txn.has_writes();
+        let needs_nothing = match self.result {
+            // It only waits for approval. A wrapping token that nobody has received expires.
+            Ok(reply) if reply.wrap.is_some() && request.client.wrap_ttl.is_none() => true,
+            Ok(_) => !writes && attempt == Attempt::First,
+            // Clients do not take these errors as final.
+            Err(refusal) => {
+                !refusal.depends_on_state() || matches!(refusal, Refusal::RateLimited(_))
+            }
+        };
+        if needs_nothing || !writes && parse_key(request).is_none() {
+            return Ok(Prepared::No);
         }
-        (_, Err(_)) => Ok(Prepared::No),
-        (_, Ok(reply)) if reply.again || !is_single => {
-            Err(invalid("is not possible for this path"))
+        let is_possible = match txn.supports(FormatGate::ATTEMPT_MARKS)? {
+            true => self.sequel != Sequel::Action && request.token.is_some(),
+            false => self.sequel == Sequel::Response && self.events().is_some(),
+        };
+        // With inline authentication, each attempt has another token and would be another write.
+        if !is_possible || request.client.inline_auth != InlineAuth::No {
+            refuse_repetition(request)?;
+            return match writes && attempt == Attempt::Unstated {
+                true => Err(invalid(IMPOSSIBLE)),
+                false => Ok(Prepared::No),
+            };
         }
-        (Earlier::NotApplied { next }, Ok(_)) => {
-            txn.identify(next);
-            Ok(Prepared::First(write))
+        let write = Idempotent::of(txn, self, attempt)?;
+        let is_final = !self.result.is_ok_and(|reply| reply.again);
+        match write.look_back(txn)? {
+            Earlier::AppliedAt(index) => {
+                txn.discard_writes();
+                let reply = write.response(barrier, index)?.ok_or(APPLIED)?;
+                Ok(Prepared::Repeated(Box::new(reply)))
+            }
+            Earlier::UsedUp if writes => {
+                txn.discard_writes();
+                Err(used_up())
+            }
+            Earlier::NotApplied { next } if writes => {
+                txn.identify(next, write.mark);
+                Ok(Prepared::Commit(KeyedCommit::Write(write)))
+            }
+            // Strangers must not cause log entries.
+            Earlier::NotApplied { .. } if !self.is_authenticated => {
+                refuse_repetition(request).map(|()| Prepared::No)
+            }
+            Earlier::NotApplied { next }
+                if is_final && attempt != Attempt::First && write.mark.is_some() =>
+            {
+                Ok(Prepared::Commit(KeyedCommit::UseUp(next)))
+            }
+            Earlier::NotApplied { .. } | Earlier::UsedUp => Ok(Prepared::No),
         }
     }
 }

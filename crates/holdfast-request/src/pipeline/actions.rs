@@ -35,6 +35,10 @@ impl NodeRoute {
         }
     }
 
+    pub(super) fn may_write(&self) -> bool {
+        self.matched.method.effect != Effect::Read
+    }
+
     /// Whether the action shows only the node's state. A revoked token must not get what clients
     /// have stored or done from a node that does not know of the revocation yet.
     pub(super) fn shows_the_node(&self) -> bool {

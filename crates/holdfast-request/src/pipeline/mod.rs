@@ -44,10 +44,10 @@ use freshness::{lookup_needs_linearizable, may_send};
 use holdfast_audit::Settings;
 use holdfast_barrier::{Contended, Freshness, Txn, Unseal};
 use holdfast_contract::{Incoming, Kind, MountEntry, NodeAction, Refusal, Reply, is_revocation};
-use holdfast_machine::Priority;
-use holdfast_types::{NamespaceId, hyphenated};
+use holdfast_machine::{AttemptMark, Priority};
+use holdfast_types::{NamespaceId, TxnId, hyphenated};
 use std::sync::Arc;
-use steps::{Disclosed, RateState, Then, Totals};
+use steps::{Disclosed, KeyedCommit, RateState, Then, Totals};
 use tokio::sync::OwnedRwLockReadGuard;
 use tokio::time::Instant;
 use tracing::field::Empty;
@@ -89,6 +89,8 @@ struct State {
     /// The kind of the request's mount.
     kind: Option<&'static Kind>,
     is_login: bool,
+    /// Whether a transaction with its `Idempotency-Key` has taken effect.
+    has_keyed_commit: bool,
     /// The maximum age of the state in milliseconds when the transaction began, and that time.
     age: Option<(u64, Instant)>,
     // These four are the members of `Answer`.
@@ -181,6 +183,7 @@ impl Core {
             may_use_lease: false,
             kind: None,
             is_login: false,
+            has_keyed_commit: false,
             age: None,
             mount_type: "",
             index: None,
@@ -226,6 +229,9 @@ impl Core {
     async fn run(&self, request: &Request, state: &mut State) -> Result<Reply, Refusal> {
         steps::before_routing(self, request, &mut state.rate)?;
         let node_route = NodeRoute::of(request);
+        if node_route.as_ref().is_some_and(NodeRoute::may_write) {
+            steps::refuse_repetition(request)?;
+        }
         if let Some(route) = &node_route
             && let Some(reply) = Box::pin(self.act_without_token(request, route, state)).await?
         {
@@ -281,24 +287,8 @@ impl Core {
         let (mut txn, has_leader) = self.begin(state).await?;
         state.check_unseal(&txn)?;
         let mut seen = Seen::new(request, Settings::load(&mut txn)?);
+        let evaluated = self.evaluate_once(&mut txn, &mut seen, state, has_leader);
         let lookups = &mut state.attempts.lookups;
-        let mut evaluation = Evaluation {
-            core: self,
-            txn: &mut txn,
-            lookups,
-            // Without a leader, a retry cannot get fresher state.
-            begun: if has_leader {
-                state.attempts.fresh
-            } else {
-                Freshness::Linearizable
-            },
-            seen: &mut seen,
-        };
-        let evaluated = evaluation.run();
-        state.attempts.tenant = self.base.tenants.learn(&seen.namespace.path);
-        (state.kind, state.is_login) = (seen.kind, seen.is_login);
-        // A POST learns only from its route that it is a read.
-        state.may_use_lease &= matches!(evaluated, Err(Stop::Freshness(_)));
         let mut result = match evaluated {
             Ok(evaluated) => Ok(evaluated),
             Err(Stop::Freshness(needed)) => return retry(Retry::Stale(needed)),
@@ -314,10 +304,18 @@ impl Core {
             }
             Err(Stop::Refused(refusal)) => Err(refusal),
         };
-        let idempotent = steps::before_commit(self, &mut txn, &seen, &mut result);
+        let keyed =
+            steps::before_commit(self, &mut txn, &seen, &mut result, state.has_keyed_commit);
         if has_leader && !may_send(&self.base.metrics, &result, &mut txn, &seen)? {
             return retry(Retry::Stale(Freshness::Linearizable));
         }
+        let idempotent = match keyed {
+            Some(KeyedCommit::UseUp(id)) => {
+                return Box::pin(self.use_up(txn, id, &mut state.attempts)).await;
+            }
+            Some(KeyedCommit::Write(write)) => Some(write),
+            None => None,
+        };
         state.is_local = txn.is_leased();
         let recorded = match &result {
             Ok(done) if done.only_responds() && !txn.has_writes() => Recorded::WithResponse,
@@ -346,9 +344,53 @@ impl Core {
         state.index = (!result.as_ref().is_ok_and(acts)).then_some(index);
         let mut evaluated = result?;
         if let Some(idempotent) = idempotent {
-            evaluated.reply = idempotent.response(self.barrier(), index)?;
+            state.has_keyed_commit = true;
+            if let Some(reply) = idempotent.response(self.barrier(), index)? {
+                evaluated = seen.result(reply);
+            }
         }
         Ok(Outcome::Committed(evaluated))
+    }
+
+    fn evaluate_once(
+        &self,
+        txn: &mut Txn,
+        seen: &mut Seen<'_>,
+        state: &mut State,
+        has_leader: bool,
+    ) -> Result<Evaluated, Stop> {
+        let lookups = &mut state.attempts.lookups;
+        let mut evaluation = Evaluation {
+            core: self,
+            txn,
+            lookups,
+            // Without a leader, a retry cannot get fresher state.
+            begun: if has_leader {
+                state.attempts.fresh
+            } else {
+                Freshness::Linearizable
+            },
+            seen,
+        };
+        let evaluated = evaluation.run();
+        state.attempts.tenant = self.base.tenants.learn(&seen.namespace.path);
+        (state.kind, state.is_login) = (seen.kind, seen.is_login);
+        // A POST learns only from its route that it is a read.
+        state.may_use_lease &= matches!(evaluated, Err(Stop::Freshness(_)));
+        evaluated
+    }
+
+    /// Uses up an `Idempotency-Key`. The next evaluation shows whether another attempt came first.
+    async fn use_up(
+        &self,
+        mut txn: Txn,
+        id: TxnId,
+        attempts: &mut Attempts,
+    ) -> Result<Outcome, Refusal> {
+        txn.discard_writes();
+        txn.identify(id, Some(AttemptMark::LATE));
+        drop(self.base.commit(txn, attempts).await?);
+        Ok(Outcome::Retry(Retry::Stale(Freshness::Linearizable)))
     }
 
     /// Begins the transaction of an attempt. The flag is false if there is no leader, and the local

@@ -2,6 +2,7 @@
 //! them.
 
 pub(super) use crate::features::anomalies::Access;
+pub(super) use crate::features::idempotency::{KeyedCommit, refuse_repetition};
 pub(super) use crate::features::quotas::RateState;
 
 use super::evaluate::{Evaluated, Next, Seen};
@@ -9,27 +10,28 @@ use crate::background::read_times::ReadTimes;
 use crate::base::request::{Request, authenticate};
 use crate::base::{Base, migration, outbound, suspension};
 use crate::core::Core;
-use crate::features::idempotency::{self, Idempotent, Prepared};
+use crate::features::idempotency::{self, KeyedEvaluation, Prepared, Sequel};
 use crate::features::{
     approvals, capabilities, disk_full, events, leases, lockout, login, self_lockout, wrapping,
 };
 use holdfast_access::{Acl, ControlGroup, tokens};
 use holdfast_barrier::{Txn, Unseal};
 use holdfast_contract::{
-    Call, FollowUp, Guard, Kind, Matched, Operation, Progress, Refusal, Reply, Route, SecretRead,
-    SysContext, mounts,
+    Call, Effect, FollowUp, Guard, Kind, Matched, Operation, Progress, Refusal, Reply, Route,
+    SecretRead, SysContext, mounts,
 };
 use holdfast_identity::Codes;
 use holdfast_types::{CanonPath, NamespaceId};
 use std::collections::BTreeSet;
 
-/// Applies rate limit quotas, before the request costs a transaction.
+/// Applies rate limit quotas and checks headers, before the request costs a transaction.
 pub(super) fn before_routing(
     core: &Core,
     request: &Request,
     rate: &mut Option<RateState>,
 ) -> Result<(), Refusal> {
-    core.limiter.limit(&core.base, request, rate)
+    core.limiter.limit(&core.base, request, rate)?;
+    idempotency::check_deadline(request)
 }
 
 /// The routes that can serve a path within a mount.
@@ -193,13 +195,14 @@ fn accesses(
 }
 
 /// Uses up approvals, refuses a write while disks are full, and makes one with an `Idempotency-Key`
-/// take effect once. Each can replace the result. Returns what gives the response to such a write.
+/// take effect once. Each can replace the result. `has_written`: an earlier transaction of the request has the key.
 pub(super) fn before_commit(
     core: &Core,
     txn: &mut Txn,
     seen: &Seen<'_>,
     result: &mut Result<Evaluated, Refusal>,
-) -> Option<Idempotent> {
+    has_written: bool,
+) -> Option<KeyedCommit> {
     if let Ok(done) = result {
         let approved = seen.request.approved.as_ref().filter(|_| !done.reply.again);
         let checked = approved
@@ -209,24 +212,36 @@ pub(super) fn before_commit(
             *result = Err(refusal);
         }
     }
-    let is_single = result
+    if has_written || !idempotency::has_key(seen.request) || is_repeatable(seen) {
+        return None;
+    }
+    let sequel = result
         .as_ref()
-        .is_ok_and(|done| matches!(done.next, Next::Nothing));
-    let reply = result.as_ref().map(|done| &done.reply);
-    match idempotency::prepare(
-        core.barrier(),
-        txn,
-        seen.request,
-        seen.kind,
-        reply,
-        is_single,
-    ) {
+        .map_or(Sequel::Response, |done| match done.next {
+            Next::Act(..) | Next::CarryOut(_) => Sequel::Action,
+            Next::Nothing if !done.reply.again => Sequel::Response,
+            _ => Sequel::MoreWork,
+        });
+    let evaluation = KeyedEvaluation {
+        request: seen.request,
+        kind: seen.kind,
+        is_authenticated: seen.caller.is_some(),
+        result: result.as_ref().map(|done| &done.reply),
+        sequel,
+    };
+    match evaluation.prepare(core.barrier(), txn) {
         Ok(Prepared::No) => {}
-        Ok(Prepared::First(idempotent)) => return Some(idempotent),
+        Ok(Prepared::Commit(commit)) => return Some(commit),
         Ok(Prepared::Repeated(reply)) => *result = Ok(seen.result(*reply)),
         Err(refusal) => *result = Err(refusal),
     }
     None
+}
+
+fn is_repeatable(seen: &Seen<'_>) -> bool {
+    seen.effect == Effect::Read
+        || seen.is_login
+        || seen.route.is_some_and(idempotency::issues_credentials)
 }
 
 /// Discards the writes of a refused request, except that it consumed a use of a token with limited

@@ -6,6 +6,7 @@ use holdfast_request::index;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 
+/// The attempt and the deadline can follow the key, after spaces.
 async fn send(
     node: &Node,
     token: &str,
@@ -14,7 +15,14 @@ async fn send(
 ) -> Result<Reply, Refusal> {
     let adjust = |incoming: &mut Incoming| {
         let headers = &mut incoming.client.headers;
-        headers.insert("idempotency-key", key.parse().unwrap());
+        let names = [
+            "idempotency-key",
+            "x-holdfast-attempt",
+            "x-holdfast-deadline",
+        ];
+        for (name, value) in names.into_iter().zip(key.split(' ')) {
+            headers.insert(name, value.parse().unwrap());
+        }
     };
     let answer = node.adjusted(token, operation, path, body, adjust).await;
     answer.result
@@ -89,9 +97,6 @@ async fn attempts_at_the_same_time_take_effect_once() {
 async fn idempotency_key_is_refused_where_it_has_no_effect() {
     let cluster = TestCluster::open().await;
     let (root, node) = (&cluster.root, &cluster.node);
-    let token = (Write, "auth/token/create", json!({}));
-    let refused = send(node, root, &new_key(&cluster, "a"), token).await;
-    assert!(matches!(refused, Err(Refusal::Invalid(_))));
     let write = || (Write, "kv/a", json!({ "a": 1 }));
     for key in ["x", "djE6aGY6NDI6NDI6.short"] {
         let refused = send(node, root, key, write()).await;
@@ -110,4 +115,133 @@ async fn idempotency_key_is_refused_where_it_has_no_effect() {
     let future = format!("{}.{:0>16}", index::encode(1_000_000), "a");
     let refused = send(node, root, &future, write()).await;
     assert!(matches!(refused, Err(Refusal::Behind)));
+}
+
+fn policy(operation: Operation) -> (Operation, &'static str, Json) {
+    let rules = json!({ "policy": r#"path "a" { capabilities = ["read"] }"# });
+    (
+        operation,
+        "sys/policies/acl/p",
+        if operation == Write { rules } else { json!({}) },
+    )
+}
+
+#[tokio::test]
+async fn abandoned_attempt_does_not_undo_a_later_write() {
+    // The repeated deletion finds nothing to delete.
+    for (abandoned, later) in [(Write, Delete), (Delete, Write)] {
+        for attempt in ["", " repeated"] {
+            let cluster = TestCluster::open().await;
+            let (root, node, key) = (&cluster.root, &cluster.node, new_key(&cluster, "a"));
+            expect_ok(
+                send(
+                    &cluster.other,
+                    root,
+                    &format!("{key}{attempt}"),
+                    policy(abandoned),
+                )
+                .await,
+            );
+            expect_ok(send(node, root, &new_key(&cluster, "b"), policy(later)).await);
+            drop(send(node, root, &format!("{key} first"), policy(abandoned)).await);
+            assert_eq!(
+                cluster.read("sys/policies/acl/p").await.is_ok(),
+                later == Write
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn refusal_of_a_repetition_is_final() {
+    let cluster = TestCluster::open().await;
+    let (node, key) = (&cluster.node, new_key(&cluster, "a"));
+    let token = cluster.token(node, json!({ "policies": ["w"] })).await;
+    let (first, repeated) = (format!("{key} first"), format!("{key} repeated"));
+    let proposals = cluster.replica.proposals();
+    expect_denied(send(node, &token, &first, policy(Write)).await);
+    expect_text(
+        send(node, "stranger", &repeated, policy(Write)).await,
+        "cannot be repeated",
+    );
+    assert_eq!(cluster.replica.proposals(), proposals);
+    expect_denied(send(node, &token, &repeated, policy(Write)).await);
+    cluster
+        .policy(
+            node,
+            "w",
+            r#"path "sys/*" { capabilities = ["create", "update"] }"#,
+        )
+        .await;
+    expect_text(
+        send(node, &token, &first, policy(Write)).await,
+        "is used up",
+    );
+}
+
+#[tokio::test]
+async fn only_the_attempt_that_took_effect_has_its_response() {
+    let cluster = TestCluster::open().await;
+    let (root, node, key) = (&cluster.root, &cluster.node, new_key(&cluster, "a"));
+    let create = || (Write, "auth/token/create", json!({}));
+    let (other, token, same) = (Arc::clone(&cluster.other), root.clone(), key.clone());
+    cluster.replica.before_next_proposal(async move {
+        assert!(
+            expect_ok(send(&other, &token, &same, create()).await)
+                .auth
+                .is_some()
+        );
+    });
+    for _ in 0..2 {
+        expect_text(send(node, root, &key, create()).await, "was applied");
+    }
+}
+
+#[tokio::test]
+async fn write_cannot_commit_after_its_deadline() {
+    for (time_ms, is_written) in [(5_000, false), (5_001, true)] {
+        let cluster = TestCluster::open().await;
+        let now_ms = cluster.data("sys/leader").await["cluster_time_ms"]
+            .as_u64()
+            .unwrap();
+        let key = format!("{} first {}", new_key(&cluster, "a"), now_ms + time_ms);
+        let replica = Arc::clone(&cluster.replica);
+        cluster
+            .replica
+            .before_next_proposal(async move { replica.set_time_ms(now_ms + 5_000) });
+        let result = send(&cluster.node, &cluster.root, &key, policy(Write)).await;
+        assert_eq!(result.is_ok(), is_written);
+        assert_eq!(cluster.read("sys/policies/acl/p").await.is_ok(), is_written);
+    }
+}
+
+#[tokio::test]
+async fn node_action_is_not_repeated() {
+    let cluster = TestCluster::open().await;
+    let (root, node, key) = (&cluster.root, &cluster.node, new_key(&cluster, "a"));
+    let seal = || (Write, "sys/seal", json!({}));
+    expect_text(
+        send(node, root, &format!("{key} repeated"), seal()).await,
+        "cannot be repeated",
+    );
+    expect_ok(send(node, root, &format!("{key} first"), seal()).await);
+}
+
+#[tokio::test]
+async fn deadline_without_a_key_is_refused() {
+    let cluster = TestCluster::open().await;
+    let adjust = |incoming: &mut Incoming| {
+        drop(
+            incoming
+                .client
+                .headers
+                .insert("x-holdfast-deadline", 0.into()),
+        )
+    };
+    let (operation, path, body) = policy(Write);
+    let answer = cluster
+        .node
+        .adjusted(&cluster.root, operation, path, body, adjust)
+        .await;
+    expect_text(answer.result, "is required with");
 }
