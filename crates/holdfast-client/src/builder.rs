@@ -3,13 +3,13 @@
 use crate::ca_path::ca_files;
 use crate::cache::Caches;
 use crate::client::{Client, Shared};
+use crate::failover::ATTEMPT_TIME_MIN;
 use crate::nodes::Nodes;
 use crate::once::LastIndex;
 use crate::pools::{ConnectionPools, HttpSettings};
 use crate::preview::{Observer, Preview};
 use crate::proxy::HttpProxy;
 use crate::request::Consistency;
-use crate::send::ATTEMPT_TIME_MIN;
 use crate::server_name::ServerName;
 use crate::tls_files::{PemReader, TlsFiles};
 use crate::token::Token;
@@ -84,6 +84,7 @@ pub struct ClientBuilder {
     region: String,
     proxy: Option<HttpProxy>,
     poll_interval: Duration,
+    token_check_interval: Option<Duration>,
     consistency: Consistency,
 }
 
@@ -109,6 +110,7 @@ impl Default for ClientBuilder {
             region: String::new(),
             proxy: None,
             poll_interval: Duration::from_secs(10),
+            token_check_interval: None,
             consistency: Consistency::default(),
         }
     }
@@ -299,6 +301,15 @@ impl ClientBuilder {
         self
     }
 
+    /// After [`Client::login`], looks the token up at least this often, so that even an idle client replaces a revoked one.
+    /// From a second to a day. Tokens with a limited number of uses are not checked.
+    #[must_use]
+    pub fn token_check_interval(mut self, interval: Duration) -> Self {
+        self.token_check_interval =
+            Some(interval.clamp(Duration::from_secs(1), Duration::from_hours(24)));
+        self
+    }
+
     /// Prefers the nodes of this region, after [`Client::discover`].
     #[must_use]
     pub fn region(mut self, region: impl Into<String>) -> Self {
@@ -364,6 +375,8 @@ impl ClientBuilder {
                 deadline: self.deadline,
                 region: self.region,
                 poll_interval: self.poll_interval,
+                token_check_interval: self.token_check_interval,
+                has_limited_token: false.into(),
                 caches: Caches::default(),
                 last_index: LastIndex::default(),
                 headers: self.headers,
@@ -375,6 +388,7 @@ impl ClientBuilder {
             namespace: self.namespace,
             wrap_ttl: self.wrap_ttl,
             mfa: self.mfa,
+            refused_login: None,
             consistency: self.consistency,
         })
     }

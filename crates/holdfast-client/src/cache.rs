@@ -3,27 +3,31 @@
 use crate::client::Client;
 use crate::envelope::Secret;
 use crate::error::CallError;
+use crate::live::rotation_in;
 use crate::lock;
+use crate::retry::OUTAGE_WAIT;
 use crate::sdk_error::ErrorKind;
 use crate::task::OwnedTask;
 use crate::watch::{Event, Step, Watch};
 use std::collections::HashMap;
+use std::fmt;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
+use tokio::sync::RwLock;
+use tokio::time::timeout;
 
 /// Maximum number of secrets in a client's cache. A full cache is cleared.
 const SECRETS_MAX: usize = 10_000;
 /// Maximum time that a client caches a secret without a change notification.
 pub(crate) const AGE_MAX: Duration = Duration::from_secs(60);
-/// How long a read waits for the cluster before a stale value is served, and how long the next reads then do not.
-const OUTAGE_TIME: Duration = Duration::from_secs(3);
 
 /// Secrets that were read before. It sees the writes of the client and its clones at once, and those of others by events.
 ///
 /// A value is returned for at most a minute. It can be that old if the path is not that of a secret's data below the path of
 /// the cache, or if the token may not `subscribe` to it. If the server refuses the subscription or has no events, values last
-/// for [`crate::ClientBuilder::poll_interval`]. Secrets with a lease are not cached.
+/// for [`crate::ClientBuilder::poll_interval`]. Secrets with a lease are not cached, and the password of a static role only
+/// until its rotation.
 pub struct Cache {
     client: Client,
     state: Arc<Mutex<CacheState>>,
@@ -45,6 +49,26 @@ struct CacheSlot {
     /// With the time of the read.
     value: Option<(Instant, Arc<Secret>)>,
     failed_at: Option<Instant>,
+    /// The first of concurrent reads has the write lock, and the others wait for its value.
+    flight: Arc<RwLock<()>>,
+}
+
+impl CacheSlot {
+    fn unrotated(&self) -> Option<&(Instant, Arc<Secret>)> {
+        self.value.as_ref().filter(|(at, secret)| {
+            secret
+                .data
+                .as_ref()
+                .and_then(rotation_in)
+                .is_none_or(|ttl| at.elapsed() < ttl)
+        })
+    }
+}
+
+impl fmt::Debug for Cache {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Cache").finish_non_exhaustive()
+    }
 }
 
 /// The caches of a client and its clones.
@@ -175,8 +199,26 @@ impl Cache {
             Ok(secret) => return Ok(Some(secret)),
             Err(slot) => slot,
         };
+        let (flight, before) = {
+            let slot = lock(&slot);
+            (
+                Arc::clone(&slot.flight),
+                slot.value.as_ref().map(|(at, _)| *at),
+            )
+        };
+        let first = flight.try_write();
+        if first.is_err() {
+            drop(timeout(OUTAGE_WAIT, flight.read()).await);
+            if let Some((_, secret)) = lock(&slot).unrotated().filter(|(at, _)| Some(*at) > before)
+            {
+                return Ok(Some(Arc::clone(secret)));
+            }
+            if let Ok(stale) = self.find(&key) {
+                return Ok(Some(stale));
+            }
+        }
         let mut read = pin!(self.client.read(path));
-        let result = match tokio::time::timeout(OUTAGE_TIME, &mut read).await {
+        let result = match timeout(OUTAGE_WAIT.saturating_sub(read_at.elapsed()), &mut read).await {
             Ok(result) => result,
             Err(_) => match self.stale(&key) {
                 None => read.await,
@@ -187,10 +229,7 @@ impl Cache {
             Ok(Some(secret)) if secret.lease_id.is_empty() && self.client.wrap_ttl.is_empty() => {
                 let mut slot = lock(&slot);
                 if slot.value.as_ref().is_none_or(|(at, _)| *at <= read_at) {
-                    *slot = CacheSlot {
-                        value: Some((read_at, Arc::clone(&secret))),
-                        failed_at: None,
-                    };
+                    (slot.value, slot.failed_at) = (Some((read_at, Arc::clone(&secret))), None);
                 }
                 Ok(Some(secret))
             }
@@ -209,10 +248,12 @@ impl Cache {
             slots.clear();
         }
         let slot = slots.entry(key.to_owned()).or_default();
-        let CacheSlot { value, failed_at } = &*lock(slot);
-        let usable = value.as_ref().filter(|(at, _)| {
+        let found = lock(slot);
+        let usable = found.unrotated().filter(|(at, _)| {
             trust.is_some_and(|(since, age)| *at >= since && at.elapsed() < age)
-                || failed_at.is_some_and(|failed| failed.elapsed() < OUTAGE_TIME)
+                || found
+                    .failed_at
+                    .is_some_and(|failed| failed.elapsed() < OUTAGE_WAIT)
                     && at.elapsed() < self.stale_age_max
         });
         usable
@@ -224,8 +265,8 @@ impl Cache {
         let state = lock(&self.state);
         let mut slot = lock(state.slots.get(key)?);
         let (_, secret) = slot
-            .value
-            .clone()
+            .unrotated()
+            .cloned()
             .filter(|(at, _)| at.elapsed() < self.stale_age_max)?;
         slot.failed_at = Some(Instant::now());
         tracing::warn!("the cluster is unavailable, serving a stale secret");

@@ -11,14 +11,17 @@ use crate::nodes::Nodes;
 use crate::once::LastIndex;
 use crate::pools::ConnectionPools;
 use crate::preview::Observer;
+use crate::refused_login::RefusedLogin;
 use crate::request::{Consistency, Request};
-use crate::send::{Raw, accept, parse, send};
+use crate::send::{Raw, accept, parse, send, shown};
 use crate::sys::Sys;
 use crate::token::Token;
 use crate::token_auth::TokenAuth;
 use crate::token_source::TokenSource;
 use reqwest::header::HeaderMap;
 use serde_json::Value as Json;
+use std::fmt;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -36,6 +39,9 @@ pub(crate) struct Shared {
     /// Region of the nodes to prefer; empty for none.
     pub(crate) region: String,
     pub(crate) poll_interval: Duration,
+    pub(crate) token_check_interval: Option<Duration>,
+    /// A token of this client has a limited number of uses, which checks must not spend.
+    pub(crate) has_limited_token: AtomicBool,
     pub(crate) caches: Caches,
     pub(crate) last_index: LastIndex,
     /// Further headers of every request.
@@ -62,7 +68,22 @@ pub struct Client {
     pub(crate) namespace: String,
     pub(crate) wrap_ttl: String,
     pub(crate) mfa: Vec<String>,
+    /// See [`Self::with_lockout_protection`].
+    pub(crate) refused_login: Option<Arc<RefusedLogin>>,
     pub(crate) consistency: Consistency,
+}
+
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let nodes = self.shared.nodes();
+        f.debug_struct("Client")
+            .field(
+                "addresses",
+                &Vec::from_iter(nodes.addresses.iter().map(shown)),
+            )
+            .field("namespace", &self.namespace)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Client {
@@ -129,7 +150,7 @@ impl Client {
     /// # Errors
     /// When the server refuses or cannot be reached.
     pub async fn read_bytes(&self, path: &str) -> Result<Vec<u8>, CallError> {
-        Ok(self.exchange(&Request::get(path)).await?.bytes)
+        Ok(self.exchange(&Request::get(path)).await?.0.bytes)
     }
 
     /// Programs construct [`Secret`], so it cannot get another field. A wrapped response has no data of its own.
@@ -215,17 +236,24 @@ impl Client {
     /// # Errors
     /// When the server refuses or cannot be reached.
     pub async fn call(&self, request: Request) -> Result<Response, CallError> {
-        parse(self.exchange(&request).await?)
+        parse(self.exchange(&request).await?.0)
     }
 
-    async fn exchange(&self, request: &Request) -> Result<Raw, CallError> {
+    /// Also returns the token that the answer is for.
+    pub(crate) async fn exchange(
+        &self,
+        request: &Request,
+    ) -> Result<(Raw, Option<Token>), CallError> {
         let path = (request.method != reqwest::Method::GET).then_some(&*request.path);
         let write = WriteInFlight { client: self, path };
         let result = self.send_with_valid_token(request).await;
         result.inspect_err(|error| write.failed(error.kind()))
     }
 
-    async fn send_with_valid_token(&self, request: &Request) -> Result<Raw, CallError> {
+    async fn send_with_valid_token(
+        &self,
+        request: &Request,
+    ) -> Result<(Raw, Option<Token>), CallError> {
         let lacks_snapshot =
             |text: &String| text == "parameter read_snapshot_id: this node has no such snapshot";
         let (mut tries, mut new_tokens) = (1, 0);
@@ -242,7 +270,7 @@ impl Client {
                     new_tokens += 1;
                     self.recover(&request.path, token.as_ref(), error).await?;
                 }
-                answer => return answer,
+                answer => return Ok((answer?, token)),
             }
         }
     }

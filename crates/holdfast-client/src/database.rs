@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::leases::Lease;
-use crate::live::{IssuedSource, Live};
+use crate::live::{IssuedSource, Live, RotatedSource};
 use crate::request::Request;
 use crate::sdk_error::SdkError;
 use crate::typed::{SecretText, decode};
@@ -26,6 +26,18 @@ pub struct DatabaseAccount {
     /// Its lease when it was created. A static role has none.
     #[serde(skip)]
     pub lease: Lease,
+}
+
+impl DatabaseAccount {
+    /// An account without a lease, for unit tests.
+    #[must_use]
+    pub fn new(username: &str, password: &str) -> Self {
+        Self {
+            username: username.to_owned(),
+            password: password.to_owned().into(),
+            lease: Lease::default(),
+        }
+    }
 }
 
 fn account(body: &Json) -> Result<DatabaseAccount, SdkError> {
@@ -64,6 +76,11 @@ impl Database<'_> {
                 .typed(self.request("static-creds", role), "")
                 .await?,
         )
+    }
+
+    /// The credentials of a static role, which are read again at each rotation and every [`crate::ClientBuilder::poll_interval`].
+    pub async fn live_static(&self, role: &str) -> Result<Live<DatabaseAccount>, SdkError> {
+        RotatedSource::start(self.client, self.request("static-creds", role)).await
     }
 
     /// An account whose lease is renewed, and which is replaced before the lease or the client's token expires. Replaced

@@ -8,6 +8,7 @@ use crate::text_file::{read_identity, read_text};
 use crate::token::Token;
 use serde_json::{Value as Json, json};
 use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 use zeroize::Zeroizing;
 
 /// A way to get a token, for [`Client::login`].
@@ -25,10 +26,12 @@ impl Client {
     /// Sends one login to a path such as `auth/github/login`, and returns the token without using it.
     pub async fn authenticate(&self, path: &str, body: Json) -> Result<Auth, SdkError> {
         // If the answer is lost, nobody has that token, and it expires.
-        let auth = self
-            .typed::<Json>(Request::post(path, body).repeatable(), "/auth")
-            .await;
-        match auth {
+        let login = self.typed::<Json>(Request::post(path, body.clone()).repeatable(), "/auth");
+        let auth = match &self.refused_login {
+            Some(refused) => refused.guard(path, &body, login).await,
+            None => login.await,
+        };
+        match auth.inspect(|auth| note_uses(self, auth)) {
             Ok(auth) if auth["mfa_requirement"].is_object() => Err(SdkError::new(
                 ErrorKind::LoginFailed,
                 "the login needs an MFA code",
@@ -50,11 +53,21 @@ impl Client {
     }
 }
 
+fn note_uses(client: &Client, token: &Json) {
+    if token["num_uses"].as_i64().is_some_and(|uses| uses != 0) {
+        client
+            .shared
+            .has_limited_token
+            .store(true, Ordering::Relaxed);
+    }
+}
+
 /// What the client's token is good for.
 pub(crate) async fn look_up(client: &Client) -> Result<Auth, SdkError> {
     let data: Json = client
         .typed(Request::get("auth/token/lookup-self"), "/data")
         .await?;
+    note_uses(client, &data);
     let ttl = data["ttl"].as_u64().unwrap_or(0);
     Ok(Auth {
         client_token: client.current_token().unwrap_or_else(|| Token::new("")),

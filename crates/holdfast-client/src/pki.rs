@@ -46,8 +46,8 @@ impl CertificateRequest {
     }
 }
 
-/// A certificate in PEM.
-#[derive(Clone, Debug, Deserialize)]
+/// A certificate in PEM. Unit tests can set the fields of the default.
+#[derive(Clone, Debug, Default, Deserialize)]
 #[non_exhaustive]
 pub struct IssuedCertificate {
     /// The certificate alone.

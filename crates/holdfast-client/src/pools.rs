@@ -241,7 +241,7 @@ impl HttpSettings {
         let mut tls = ClientConfig::builder()
             .with_root_certificates(roots)
             .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
-        if self.skip_verify {
+        if self.skip_verify && TpmKey::from_pem(pem).map_err(BuildError::Tpm)?.is_none() {
             let any = AnyServer(tls.crypto_provider().signature_verification_algorithms);
             tls.dangerous().set_certificate_verifier(Arc::new(any));
         }

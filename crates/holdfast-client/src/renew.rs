@@ -1,16 +1,19 @@
 //! Renews a token or a lease for as long as that is useful.
 
 use crate::client::Client;
-use crate::envelope::Secret;
+use crate::envelope::{Auth, Secret};
+use crate::expiry::{Expiry, Moment};
 use crate::leases::Lease;
 use crate::login::look_up;
-use crate::retry::{OUTAGE_PAUSE_MAX, backoff, half_random};
+use crate::request::Request;
+use crate::retry::{OUTAGE_PAUSE_MAX, OUTAGE_WAIT, backoff, half_random};
 use crate::sdk_error::{ErrorKind, SdkError};
 use crate::task::OwnedTask;
+use serde_json::json;
 use std::future::pending;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use tokio::time::{sleep, timeout};
 
 /// Longer TTLs count as this one, so that they can be added to an instant.
 const TTL_MAX: Duration = Duration::from_hours(10 * 365 * 24);
@@ -30,14 +33,33 @@ pub enum RenewalEnd {
 /// Renews a token or a lease until it is dropped.
 pub struct Renewal {
     _task: OwnedTask,
+    expiry: Expiry,
     end: watch::Receiver<Option<RenewalEnd>>,
 }
 
 impl Renewal {
-    fn start(renew: impl Future<Output = RenewalEnd> + Send + 'static) -> Self {
+    fn start(expiry: Expiry, renew: impl Future<Output = RenewalEnd> + Send + 'static) -> Self {
         let (sender, end) = watch::channel(None);
         let _task = OwnedTask::spawn(async move { drop(sender.send(Some(renew.await))) });
-        Self { _task, end }
+        Self { _task, expiry, end }
+    }
+
+    fn of(client: Client, mut lifetime: Lifetime) -> Self {
+        Self::start(lifetime.expiry.clone(), async move {
+            lifetime.keep(&client).await
+        })
+    }
+
+    /// Whether the last TTL that the server granted has passed.
+    #[must_use]
+    pub fn has_expired(&self) -> bool {
+        self.expiry.has_passed()
+    }
+
+    /// Whether [`Self::ended`] would return at once.
+    #[must_use]
+    pub fn has_ended(&self) -> bool {
+        self.end.borrow().is_some()
     }
 
     /// Waits until the token or lease has to be replaced: log in again, or get a new secret. There is still some time
@@ -61,7 +83,8 @@ impl Client {
     #[must_use]
     pub fn keep_token(&self) -> Renewal {
         let client = self.with_wrap_ttl("");
-        Renewal::start(async move {
+        let expiry = Expiry::default();
+        Renewal::start(expiry.clone(), async move {
             let mut failures = 0;
             loop {
                 let auth = match client.token_auth().renew_self().await {
@@ -71,9 +94,7 @@ impl Client {
                 };
                 match auth {
                     Ok(auth) => {
-                        return Lifetime::new(auth.lease_duration, auth.renewable)
-                            .keep(&client)
-                            .await;
+                        return Lifetime::of_token(&auth, expiry).keep(&client).await;
                     }
                     Err(error) if error.kind().is_transient() => failures += 1,
                     Err(error) => return RenewalEnd::Refused(error),
@@ -86,13 +107,19 @@ impl Client {
     /// Renews the lease of a secret in the background, such as that of a database account.
     #[must_use]
     pub fn keep_lease(&self, secret: &Secret) -> Renewal {
-        let client = self.with_wrap_ttl("");
-        let mut lifetime = Lifetime::of(Lease {
+        let lease = Lease {
             id: secret.lease_id.clone(),
             ttl: secret.lease_duration,
             renewable: secret.renewable,
-        });
-        Renewal::start(async move { lifetime.keep(&client).await })
+        };
+        Renewal::of(self.with_wrap_ttl(""), Lifetime::of(lease, Moment::now()))
+    }
+
+    /// Renews a token that was just issued in the background.
+    #[must_use]
+    pub fn keep_auth(&self, auth: &Auth) -> Renewal {
+        let client = self.with_wrap_ttl("").with_token(auth.client_token.clone());
+        Renewal::of(client, Lifetime::of_token(auth, Expiry::default()))
     }
 }
 
@@ -100,47 +127,61 @@ impl Client {
 pub(crate) struct Lifetime {
     /// `None` for the client's token, and for secrets without a lease.
     pub(crate) lease_id: Option<String>,
-    granted_at: Instant,
+    pub(crate) expiry: Expiry,
+    granted: Moment,
     /// Zero if it does not expire.
     ttl: Duration,
     renewable: bool,
 }
 
 impl Lifetime {
-    pub(crate) fn new(seconds: u64, renewable: bool) -> Self {
+    /// It cannot be renewed.
+    pub(crate) fn fixed(granted: Moment, ttl: Duration, expiry: Expiry) -> Self {
+        expiry.set(granted, ttl);
         Self {
             lease_id: None,
-            granted_at: Instant::now(),
-            ttl: Duration::from_secs(seconds).min(TTL_MAX),
-            renewable,
+            expiry,
+            granted,
+            ttl: ttl.min(TTL_MAX),
+            renewable: false,
         }
     }
 
-    pub(crate) fn of(lease: Lease) -> Self {
-        match lease.id.is_empty() {
-            true => Self::new(lease.ttl, false),
-            false => Self {
-                lease_id: Some(lease.id),
-                ..Self::new(lease.ttl.max(1), lease.renewable)
-            },
+    pub(crate) fn of_token(auth: &Auth, expiry: Expiry) -> Self {
+        Self {
+            renewable: auth.renewable,
+            ..Self::fixed(
+                Moment::now(),
+                Duration::from_secs(auth.lease_duration),
+                expiry,
+            )
         }
     }
 
-    pub(crate) fn end(&self) -> Option<Instant> {
-        (!self.ttl.is_zero()).then(|| self.granted_at + self.ttl)
+    pub(crate) fn of(lease: Lease, granted: Moment) -> Self {
+        let has_id = !lease.id.is_empty();
+        let ttl = Duration::from_secs(lease.ttl.max(has_id.into()));
+        Self {
+            lease_id: has_id.then_some(lease.id),
+            renewable: has_id && lease.renewable,
+            ..Self::fixed(granted, ttl, Expiry::default())
+        }
     }
 
     /// Renews until it is time for a replacement.
     pub(crate) async fn keep(&mut self, client: &Client) -> RenewalEnd {
         let mut longest = self.ttl;
-        while let Some(end) = self.end() {
+        while !self.ttl.is_zero() {
             // After 50 to 65 % of the TTL: clients that started together spread out, and the rest covers an outage.
-            sleep_until(self.granted_at + self.ttl * 35 / 100 + half_random(self.ttl * 3 / 10))
+            self.granted
+                .passed_by(self.ttl * 35 / 100 + half_random(self.ttl * 3 / 10))
                 .await;
             if !self.renewable {
                 return RenewalEnd::Expiring;
             }
-            match timeout_at(end - self.ttl / 10, self.renew(client)).await {
+            // After a step of the wall clock, it only seems to have expired.
+            let left = (self.ttl * 9 / 10).checked_sub(self.granted.elapsed());
+            match timeout(left.unwrap_or(OUTAGE_WAIT), self.renew(client)).await {
                 Ok(Ok(())) if self.ttl * 2 > longest => longest = longest.max(self.ttl),
                 Ok(Ok(())) => return RenewalEnd::Expiring,
                 Ok(Err(error)) => return RenewalEnd::Refused(error),
@@ -151,24 +192,30 @@ impl Lifetime {
     }
 
     async fn renew(&mut self, client: &Client) -> Result<(), SdkError> {
+        let (request, part) = match &self.lease_id {
+            Some(id) => (
+                Request::post("sys/leases/renew", json!({ "lease_id": id })),
+                "/lease_duration",
+            ),
+            None => (
+                Request::post("auth/token/renew-self", json!({})),
+                "/auth/lease_duration",
+            ),
+        };
         let mut failures = 0;
         loop {
-            let renewed = match &self.lease_id {
-                Some(id) => client.leases().renew(id, None).await.map(|lease| lease.ttl),
-                None => client
-                    .token_auth()
-                    .renew_self()
-                    .await
-                    .map(|auth| auth.lease_duration)
-                    .map_err(SdkError::from),
-            };
-            match renewed {
-                Ok(seconds) => {
-                    self.granted_at = Instant::now();
+            match client.granted(request.clone(), part).await {
+                Ok((seconds, grant)) => {
                     // The server rounds the last second down.
                     self.ttl =
                         Duration::from_secs(seconds).clamp(Duration::from_millis(500), TTL_MAX);
+                    self.granted = grant.asked;
+                    self.expiry.set(self.granted, self.ttl);
                     return Ok(());
+                }
+                Err(error) if error.kind() == ErrorKind::InvalidToken => {
+                    self.expiry.end_now();
+                    return Err(error);
                 }
                 Err(error) if error.kind().is_transient() || error.kind() == ErrorKind::Config => {
                     tracing::warn!(%error, "cannot renew, will retry")

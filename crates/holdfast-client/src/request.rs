@@ -190,8 +190,8 @@ impl Request {
         self
     }
 
-    /// Makes a write of a KV secret safe to repeat: Holdfast carries it out once, however often it is sent. With other servers
-    /// this has no effect.
+    /// Declares a write of a KV secret, which gets an idempotency key even if the cluster has none for other routes, as before
+    /// data format 18. With other servers this has no effect.
     #[must_use]
     pub const fn once(mut self) -> Self {
         self.once = true;

@@ -6,7 +6,9 @@ use std::time::Duration;
 /// Maximum backoff between two attempts of a client.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// Maximum backoff of background work while the cluster is unavailable.
-pub(crate) const OUTAGE_PAUSE_MAX: Duration = Duration::from_secs(5);
+pub const OUTAGE_PAUSE_MAX: Duration = Duration::from_secs(5);
+/// How long a cache waits for the cluster before it serves a stale value, and how long the next reads then do not.
+pub const OUTAGE_WAIT: Duration = Duration::from_millis(2900);
 /// Maximum backoff of logins that the cluster refuses.
 pub(crate) const REFUSAL_PAUSE_MAX: Duration = Duration::from_secs(60);
 const PAUSE_STEP: Duration = Duration::from_millis(100);
@@ -27,6 +29,14 @@ pub(crate) enum Tried {
 }
 
 impl Tried {
+    pub(crate) fn unless_mismatched(self, other: Self) -> Self {
+        if self == Self::Mismatched {
+            other
+        } else {
+            self
+        }
+    }
+
     /// Whether the request may or may not have been carried out.
     pub(crate) const fn is_uncertain(self) -> bool {
         matches!(self, Self::Lost | Self::Status(503, None))

@@ -2,7 +2,7 @@
 
 use crate::builder::BuildError;
 use crate::error::{CallError, ServerRefusal};
-use crate::send::is_mismatch;
+use crate::send::{is_mismatch, refusal};
 use crate::wrapping::WrapInfo;
 use std::error::Error;
 use std::fmt;
@@ -40,9 +40,17 @@ pub enum ErrorKind {
     Decode,
     /// A setting, variable or file of the client is invalid.
     Config,
+    /// The write took effect, but its response was lost. Do not repeat it.
+    Applied,
 }
 
 impl ErrorKind {
+    /// The kind of an error response of [`crate::Client::forward`].
+    #[must_use]
+    pub fn of_response(status: u16, body: &[u8]) -> Self {
+        kind_of(&refusal(status, serde_json::from_slice(body).ok()))
+    }
+
     /// Whether the cause is an outage, which can end without a change to the request.
     #[must_use]
     pub const fn is_transient(self) -> bool {
@@ -76,6 +84,7 @@ fn kind_of(refusal: &ServerRefusal) -> ErrorKind {
     let says = |words| refusal.errors.iter().any(|text| text.contains(words));
     match refusal.status {
         400 if says("check-and-set parameter did not match") => ErrorKind::Conflict,
+        400 if says("attempt of this request was applied") => ErrorKind::Applied,
         403 if says("invalid token") => ErrorKind::InvalidToken,
         401 | 403 => ErrorKind::PermissionDenied,
         404 => ErrorKind::NotFound,
@@ -83,7 +92,11 @@ fn kind_of(refusal: &ServerRefusal) -> ErrorKind {
         412 => ErrorKind::Unavailable,
         429 => ErrorKind::RateLimited,
         503 if says("is sealed") || says("not initialized") => ErrorKind::Sealed,
-        503 if says("no leader is known") || says("too many requests") => ErrorKind::Unavailable,
+        503 if says("is unknown") => ErrorKind::UnknownOutcome,
+        503 if says("is used up") || says("no leader is known") || says("too many requests") => {
+            ErrorKind::Unavailable
+        }
+        502 if says("may or may not have been") => ErrorKind::UnknownOutcome,
         502 if refusal.body.is_some() => ErrorKind::Server,
         502..=504 => ErrorKind::UnknownOutcome,
         500.. => ErrorKind::Server,

@@ -1,91 +1,44 @@
-//! Sends one call: tries addresses in turn, follows one redirect, limits the size of the answer.
+//! Sends one call: builds its headers, follows one redirect, limits the size of the answer.
 
 use crate::client::Client;
 use crate::envelope::Response;
 use crate::error::{CallError, ServerRefusal};
+use crate::expiry::Moment;
+use crate::failover::RetryPlan;
 use crate::numbers::parse_json;
-use crate::once::new_key;
+use crate::once::KeyUse;
 use crate::preview::intercept;
 use crate::request::{Replay, Request};
-use crate::retry::{Tried, half_random, pause, worth_repeating};
 use crate::token::Token;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue, LOCATION, RETRY_AFTER};
 use serde_json::Value as Json;
 use std::error::Error as _;
 use std::iter::successors;
 use std::time::Duration;
-use tokio::time::Instant;
 use url::Url;
 
 /// Maximum size in bytes of a response that a client accepts.
-const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Minimum time that a client with a retry deadline allows for one attempt.
-pub(crate) const ATTEMPT_TIME_MIN: Duration = Duration::from_millis(500);
-/// Longest `Retry-After` that a client without a retry deadline waits for.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(5);
+pub(crate) const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// An answer of any status, read to its end.
+/// An answer of any status.
 pub(crate) struct Raw {
     pub(crate) status: u16,
     pub(crate) headers: HeaderMap,
     pub(crate) bytes: Vec<u8>,
+    /// The response to pass on. If it is large or has no end, there are no bytes.
+    pub(crate) unread: Option<Box<reqwest::Response>>,
+    /// When its attempt began. The server granted any TTL in it after that.
+    pub(crate) asked: Moment,
 }
 
 impl Raw {
-    fn says(&self, words: &[u8]) -> bool {
-        self.bytes.len() < 1024 && self.bytes.windows(words.len()).any(|part| part == words)
-    }
-
-    fn tried(&self) -> Tried {
-        match self.status {
-            503 if self.says(b"is sealed") || self.says(b"not initialized") => Tried::Sealed,
-            // A standby of Vault during an election.
-            500 if self.says(b"active cluster node not found") => Tried::Sealed,
-            // A load balancer's own error page.
-            502 | 504 if !self.bytes.starts_with(b"{") => Tried::Lost,
-            status => Tried::Status(status, retry_after(&self.headers)),
-        }
-    }
-}
-
-/// An attempt that has ended.
-struct Ended {
-    outcome: Result<Raw, reqwest::Error>,
-    tried: Tried,
-    /// The index of its address.
-    at: usize,
-}
-
-impl Ended {
-    fn new(outcome: Result<Raw, reqwest::Error>, at: usize) -> Self {
-        let tried = match &outcome {
-            Ok(raw) => raw.tried(),
-            Err(error) if !is_unsent(error) => Tried::Lost,
-            Err(error) if is_mismatch(error) => Tried::Mismatched,
-            Err(_) => Tried::NotSent,
-        };
-        Self { outcome, tried, at }
-    }
-
-    /// The attempt to report. That other nodes are down must not hide an answer, and no refusal that precedes the
-    /// evaluation must hide that a write may have been carried out.
-    fn or(self, earlier: Option<Self>, writes: bool) -> Self {
-        let is_replay = |raw: &Raw| raw.says(br#"challenge\": was used before"#);
-        match (earlier, self.tried) {
-            // The earlier attempt has used up a key holder's challenge, and has the cause.
-            (Some(earlier), Tried::Status(400, _))
-                if self.outcome.as_ref().is_ok_and(is_replay) =>
-            {
-                earlier
-            }
-            (_, Tried::Status(..=400, _)) => self,
-            (Some(earlier), _) if writes && earlier.tried.is_uncertain() => earlier,
-            (Some(earlier), Tried::NotSent | Tried::Mismatched)
-                if earlier.tried != Tried::NotSent =>
-            {
-                earlier
-            }
-            _ => self,
+    pub(crate) fn head(answer: &reqwest::Response) -> Self {
+        Self {
+            status: answer.status().as_u16(),
+            headers: answer.headers().clone(),
+            bytes: Vec::new(),
+            unread: None,
+            asked: Moment::now(),
         }
     }
 }
@@ -97,10 +50,23 @@ fn has_cause(error: &reqwest::Error, words: &str) -> bool {
 
 /// If the server speaks TLS and the client does not, the answer is an alert, and the server has done nothing.
 pub(crate) fn is_unsent(error: &reqwest::Error) -> bool {
-    error.is_connect() || has_cause(error, "invalid HTTP version")
+    error.is_connect() || has_cause(error, "invalid HTTP version") || is_refused_certificate(error)
 }
 
-/// Whether an unsent request failed because of the scheme, the server's certificate or the proxy's password.
+/// With TLS 1.3 the client learns this only after it has sent its request, which the server has not read.
+fn is_refused_certificate(error: &reqwest::Error) -> bool {
+    let alerts = [
+        "Certificate",
+        "BadCertificate",
+        "UnsupportedCertificate",
+        "UnknownCA",
+    ];
+    alerts
+        .iter()
+        .any(|name| has_cause(error, &format!("received fatal alert: {name}")))
+}
+
+/// Whether an unsent request failed because of the scheme, a certificate or the proxy's password.
 pub(crate) fn is_mismatch(error: &reqwest::Error) -> bool {
     let causes = [
         "invalid HTTP version",
@@ -108,7 +74,7 @@ pub(crate) fn is_mismatch(error: &reqwest::Error) -> bool {
         "corrupt message",
         "proxy authorization required",
     ];
-    causes.iter().any(|words| has_cause(error, words))
+    causes.iter().any(|words| has_cause(error, words)) || is_refused_certificate(error)
 }
 
 pub(crate) async fn send(
@@ -116,90 +82,36 @@ pub(crate) async fn send(
     request: &Request,
     token: Option<&Token>,
 ) -> Result<Raw, CallError> {
-    let until = client.shared.deadline.map(|time| Instant::now() + time);
-    let path = request.encoded_path()?;
+    let path = &request.encoded_path()?;
     // All attempts have one token, because an idempotency key is scoped to it.
-    let mut headers = headers(client, request, token)?;
-    let mut replay = request.replay;
-    if request.once
-        && let Some(key) = new_key(client).await
-    {
-        headers.insert(HeaderName::from_static("idempotency-key"), key);
-        replay = Replay::Safe;
-    }
-    let nodes = client.shared.nodes();
-    let count = u32::try_from(nodes.addresses.len()).unwrap_or(u32::MAX);
-    let mut not_before = vec![Instant::now(); nodes.addresses.len()];
-    let (mut at, mut attempt, mut earlier) = (nodes.preferred(), 0, None);
-    loop {
-        // If another attempt is not allowed, this one may take its time.
-        let time = until
-            .filter(|_| replay == Replay::Safe)
-            .map(|until| attempt_time(client, until, count));
-        if replay != Replay::Safe {
-            at = nodes.checked(client, at, request.avoided()).await;
-        }
-        let exchange = Exchange {
+    let headers = headers(client, request, token)?;
+    let is_health = path == "/v1/sys/health";
+    let plan = RetryPlan {
+        avoided: request.avoided(),
+        shows_health: path != "/v1/sys/leader",
+        is_answer: &|status| request.any_status || is_health && status == 429,
+        key: KeyUse::of(
             client,
-            request,
-            headers: &headers,
-            time,
-        };
-        let sent = exchange.with(&nodes.addresses[at], &path);
-        let ended = Ended::new(nodes.guard(client, at, replay.gives_up(), sent).await, at);
-        let tried = ended.tried;
-        // For `sys/health`, 429 means a standby.
-        let is_final = ended.outcome.is_ok() && request.any_status
-            || matches!(tried, Tried::Status(429, _)) && path == "/v1/sys/health";
-        attempt += 1;
-        if let Tried::Status(_, Some(asked)) = tried {
-            not_before[at] = Instant::now() + asked + half_random(asked / 4);
-        }
-        // Quotas are not evaded on other nodes.
-        let stays =
-            is_final || matches!(tried, Tried::Status(status, _) if !matches!(status, 412 | 503));
-        match stays {
-            true => nodes.answered(at),
-            false => at = nodes.leave(at),
-        }
-        let untried = attempt < count && !stays;
-        let next = (Instant::now() + pause(attempt, untried)).max(not_before[at]);
-        let may_repeat = match until {
-            Some(until) => next < until,
-            None => {
-                attempt < client.shared.attempts.max(count)
-                    && next < Instant::now() + RETRY_AFTER_MAX * 5 / 4
+            &request.method,
+            request.replay,
+            request.once,
+            &headers,
+        ),
+        ..RetryPlan::of(client, request.replay)
+    };
+    let attempt = |address: Url, headers, time| {
+        Some(async move {
+            Exchange {
+                client,
+                request,
+                headers: &headers,
+                time,
             }
-        };
-        let ended = ended.or(earlier, request.once);
-        // The failure to report decides, so that one misconfigured node does not end a call that waits for others.
-        let tried = if tried == Tried::Mismatched {
-            ended.tried
-        } else {
-            tried
-        };
-        if is_final
-            || !may_repeat
-            || !worth_repeating(tried, replay == Replay::Safe, untried, until.is_some())
-        {
-            return (ended.outcome).map_err(|source| failed(source, &nodes.addresses, ended.at));
-        }
-        earlier = Some(ended);
-        tokio::time::sleep_until(next).await;
-    }
-}
-
-/// Time for one attempt of a call that ends at `until`. A single address may be a load balancer, whose next choice is better.
-fn attempt_time(client: &Client, until: Instant, addresses: u32) -> Duration {
-    let left = until.saturating_duration_since(Instant::now());
-    let part = client
-        .shared
-        .deadline
-        .filter(|_| addresses == 1)
-        .map_or(left, |time| time / 3);
-    left.min(part)
-        .min(client.pools.settings.timeout)
-        .max(ATTEMPT_TIME_MIN)
+            .with(&address, path)
+            .await
+        })
+    };
+    Ok(plan.run(client, headers, attempt).await?.0)
 }
 
 pub(crate) fn failed(source: reqwest::Error, addresses: &[Url], at: usize) -> CallError {
@@ -366,9 +278,8 @@ pub(crate) async fn read(mut answer: reqwest::Response) -> Result<Raw, reqwest::
         }
     }
     Ok(Raw {
-        status: answer.status().as_u16(),
-        headers: answer.headers().clone(),
         bytes,
+        ..Raw::head(&answer)
     })
 }
 
@@ -419,7 +330,7 @@ pub(crate) fn parse(raw: Raw) -> Result<Response, CallError> {
     })
 }
 
-fn refusal(status: u16, body: Option<Json>) -> ServerRefusal {
+pub(crate) fn refusal(status: u16, body: Option<Json>) -> ServerRefusal {
     let texts = |name: &str| -> Vec<String> {
         let list = body
             .as_ref()

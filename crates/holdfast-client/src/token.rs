@@ -1,10 +1,17 @@
 //! A token. It is wiped from memory when dropped and cannot be printed.
 
+use std::fmt;
 use zeroize::Zeroizing;
 
-/// A client token. It has no `Debug`, no `Display` and no `Serialize`.
+/// A client token. `Debug` hides it, and it has no `Display` and no `Serialize`.
 #[derive(Clone)]
 pub struct Token(Zeroizing<String>);
+
+impl fmt::Debug for Token {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("[secret]")
+    }
+}
 
 impl Token {
     /// Creates a token, without the white space around it: token files often end in a line break.

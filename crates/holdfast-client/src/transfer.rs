@@ -3,6 +3,7 @@
 use crate::client::Client;
 use crate::envelope::Response;
 use crate::error::CallError;
+use crate::failover::RetryPlan;
 use crate::request::{Replay, Request};
 use crate::send::{accept, headers, parse, read, url};
 use bytes::Bytes;
@@ -161,24 +162,20 @@ impl Client {
             if !request.query.is_empty() {
                 url.query_pairs_mut().extend_pairs(&request.query);
             }
-            let sent = http
-                .request(request.method.clone(), url)
-                .headers(headers.clone());
+            let sent = http.request(request.method.clone(), url);
             Some(if has_body {
                 sent.body(reqwest::Body::wrap(body.take()?))
             } else {
                 sent
             })
         };
-        self.stream(
-            if has_body {
-                Replay::Irreplaceable
-            } else {
-                request.replay
-            },
-            build,
-        )
-        .await
+        let replay = if has_body {
+            Replay::Irreplaceable
+        } else {
+            request.replay
+        };
+        self.stream(RetryPlan::one_round(replay), headers, build)
+            .await
     }
 }
 

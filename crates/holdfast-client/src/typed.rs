@@ -1,9 +1,12 @@
 //! What all typed calls share: conversions whose errors name a field, but never its value.
 
 use crate::client::Client;
+use crate::expiry::Moment;
 use crate::numbers::{ROUNDED, parse_json};
 use crate::request::Request;
 use crate::sdk_error::{ErrorKind, SdkError};
+use crate::send::parse;
+use crate::token::Token;
 use crate::wrapping::WrapInfo;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -38,6 +41,12 @@ impl fmt::Debug for SecretText {
     }
 }
 
+/// When and with which token a response was asked for.
+pub(crate) struct Grant {
+    pub(crate) asked: Moment,
+    pub(crate) token: Option<Token>,
+}
+
 impl Client {
     /// Sends a request, and decodes the part of the body that a JSON pointer names.
     pub(crate) async fn typed<T: DeserializeOwned>(
@@ -45,9 +54,23 @@ impl Client {
         request: Request,
         part: &str,
     ) -> Result<T, SdkError> {
+        Ok(self.granted(request, part).await?.0)
+    }
+
+    /// Like [`Self::typed`], for a response with a TTL.
+    pub(crate) async fn granted<T: DeserializeOwned>(
+        &self,
+        request: Request,
+        part: &str,
+    ) -> Result<(T, Grant), SdkError> {
         let path = request.path.clone();
         let decoded = async {
-            let response = self.call(request).await?;
+            let (raw, token) = self.exchange(&request).await?;
+            let grant = Grant {
+                asked: raw.asked,
+                token,
+            };
+            let response = parse(raw)?;
             let is_wrapped = response.is_wrapped();
             let body = response.body.unwrap_or_default();
             if is_wrapped && part != "/wrap_info" {
@@ -58,7 +81,7 @@ impl Client {
                 error.wrap_info = Some(WrapInfo::new(body["wrap_info"].clone())?.into());
                 return Err(error);
             }
-            decode(body.pointer(part).unwrap_or(&Json::Null))
+            Ok((decode(body.pointer(part).unwrap_or(&Json::Null))?, grant))
         };
         decoded.await.map_err(|error| error.about(path))
     }

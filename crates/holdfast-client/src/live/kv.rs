@@ -73,8 +73,4 @@ impl<T: DeserializeOwned + Send + Sync + 'static> LiveSource for KvSource<T> {
             });
         while let Ok(Ok(Step::Nothing)) = timeout_at(due, self.watch.step_or_wait()).await {}
     }
-
-    fn end(&self) -> Option<Instant> {
-        None
-    }
 }

@@ -2,8 +2,10 @@
 
 mod issued;
 mod kv;
+mod rotated;
 mod value;
 
 pub(crate) use issued::IssuedSource;
 pub(crate) use kv::KvSource;
+pub(crate) use rotated::{RotatedSource, rotation_in};
 pub use value::Live;

@@ -2,7 +2,7 @@
 
 use crate::mock::{MockNode, answer, node, ok, refusal, scripted};
 use futures::future::try_join_all;
-use holdfast_client::{CallError, Client};
+use holdfast_client::{CallError, Client, ErrorKind};
 use serde_json::json;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -63,8 +63,8 @@ async fn retry_after_is_honored_within_the_deadline() {
 
 #[tokio::test]
 async fn later_refusal_does_not_hide_an_unknown_outcome() {
-    let leader = ok(json!({ "raft_applied_index": 1, "leader_id": 1 }));
-    let server = scripted(vec![leader, String::new(), refusal(403, "invalid token")]).await;
+    let server = scripted(vec![String::new(), refusal(403, "invalid token")]).await;
+    *server.leader.lock().unwrap() = json!({ "raft_applied_index": 1, "leader_id": 1 });
     let client = server.builder().build().unwrap();
     let written = client.kv2("secret").put("a", &json!({}), None).await;
     assert!(matches!(written, Err(CallError::NoAnswer { .. })));
@@ -79,4 +79,69 @@ async fn sealed_node_gets_its_key_share_but_no_other_write() {
         client.write(path, json!({})).await.unwrap();
         assert_eq!(sealed.count(""), expected, "{path}");
     }
+}
+
+#[tokio::test]
+async fn write_keeps_its_key_exactly_while_an_attempt_is_unanswered() {
+    let (lost, done) = (String::new, || ok(json!({})));
+    let busy = || answer("503 No", "retry-after: 0\r\n", "");
+    let applied = refusal(400, "an earlier attempt of this request was applied");
+    for (answers, keys, expected) in [
+        (vec![lost(), busy(), done()], 1, None),
+        (vec![busy(), lost(), done()], 2, None),
+        (
+            vec![
+                lost(),
+                refusal(503, "the Idempotency-Key is used up"),
+                done(),
+            ],
+            2,
+            None,
+        ),
+        (
+            vec![lost(), refusal(403, "no")],
+            1,
+            Some(ErrorKind::PermissionDenied),
+        ),
+        (vec![lost(), applied], 1, Some(ErrorKind::Applied)),
+        (
+            vec![lost(), answer("403 No", "", "<html>")],
+            1,
+            Some(ErrorKind::UnknownOutcome),
+        ),
+        (
+            vec![lost(), refusal(503, "it cannot be repeated")],
+            1,
+            Some(ErrorKind::UnknownOutcome),
+        ),
+    ] {
+        let server = scripted(answers.clone()).await;
+        *server.leader.lock().unwrap() =
+            json!({ "raft_applied_index": 1, "leader_id": 1, "cluster_time_ms": 1 });
+        let result = server.builder().build().unwrap().delete("a").await;
+        assert_eq!(
+            result.err().map(|error| error.kind()),
+            expected,
+            "{answers:?}"
+        );
+        assert_eq!(server.count("x-holdfast-deadline: "), answers.len());
+        assert_eq!(server.count("attempt: first"), keys);
+        let asked = server.asked.lock().unwrap().concat();
+        let mut sent: Vec<_> = asked
+            .lines()
+            .filter(|line| line.starts_with("idempotency-key"))
+            .collect();
+        sent.dedup();
+        assert_eq!(sent.len(), keys);
+    }
+}
+
+#[tokio::test]
+async fn older_cluster_gets_no_key_beyond_kv_and_no_repetition() {
+    let server = scripted(Vec::new()).await;
+    *server.leader.lock().unwrap() = json!({ "raft_applied_index": 1, "leader_id": 1 });
+    let client = server.builder().build().unwrap();
+    let forwarded = http::Request::put("/v1/b").body("{}".into()).unwrap();
+    assert!(client.delete("a").await.is_err() && client.forward(forwarded).await.is_err());
+    assert_eq!((server.count(""), server.count("idempotency-key")), (2, 0));
 }

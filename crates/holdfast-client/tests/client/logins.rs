@@ -96,6 +96,13 @@ async fn failed_login_is_reported_and_reads_its_file_again() {
         error.kind() == ErrorKind::InvalidToken && error.to_string().contains("invalid secret id"),
         "{error}"
     );
+    assert!(
+        client
+            .read("a")
+            .await
+            .is_err_and(|error| error.to_string().contains("avoid a lockout"))
+    );
+    assert_eq!(server.count("\"bad\""), 2, "one for each client");
     std::fs::write(&file, "good").unwrap();
     client.read("a").await.unwrap();
 }
@@ -140,4 +147,47 @@ async fn proxy_gets_its_own_password_and_no_token_of_a_tunnel() {
     ]
     .map(|part| proxy.count(part));
     assert_eq!((counts, server.count("")), ([2, 1, 1, 1], 0));
+}
+
+/// Gives this many tokens that last a second, and accounts that last an hour.
+async fn brief_issuer(logins: u32) -> Arc<MockNode> {
+    let mut serial = 0;
+    node(move |request| {
+        serial += u32::from(request.contains("login"));
+        let data = json!({ "username": "u", "password": "p" });
+        let auth = json!({ "client_token": format!("t{serial}"), "lease_duration": 1 });
+        match request.contains("login") {
+            true if serial > logins => String::new(),
+            true => ok(json!({ "auth": auth })),
+            false => ok(json!({ "lease_id": "l", "lease_duration": 3600, "data": data })),
+        }
+    })
+    .await
+}
+
+#[tokio::test]
+async fn account_ends_with_its_token_and_logout_revokes_every_token() {
+    let server = brief_issuer(2).await;
+    let client = server
+        .builder()
+        .build()
+        .unwrap()
+        .login(AppRole::new("r", "s"))
+        .await
+        .unwrap();
+    let secret = client
+        .kv1("kv")
+        .live::<serde_json::Value>("a")
+        .await
+        .unwrap();
+    let mut account = client.database("db").live("a").await.unwrap();
+    while account.next().await.unwrap().is_ok() || server.count("login") < 2 {}
+    assert!(!format!("{client:?} {:?}", client.current_token()).contains("t2"));
+    assert!(secret.current().is_ok());
+    client.logout().await.unwrap();
+    assert_eq!(server.count("revoke-self"), 2);
+    assert_eq!(
+        secret.current().unwrap_err().kind(),
+        ErrorKind::InvalidToken
+    );
 }

@@ -1,4 +1,4 @@
-//! A server that passes health checks, and records all other requests in lower case.
+//! A server that answers `sys/health` and `sys/leader`, and records all other requests in lower case.
 
 use holdfast_client::{Client, ClientBuilder};
 use serde_json::Value as Json;
@@ -14,6 +14,7 @@ pub(crate) struct MockNode {
     /// Requests that contain this text wait. With an empty one, the node hangs.
     pub(crate) holds: watch::Sender<Option<&'static str>>,
     pub(crate) health: Mutex<&'static str>,
+    pub(crate) leader: Mutex<Json>,
     pub(crate) checks: watch::Sender<usize>,
 }
 
@@ -41,6 +42,7 @@ pub(crate) async fn node(respond: impl FnMut(&str) -> String + Send + 'static) -
         asked: Arc::default(),
         holds: watch::Sender::default(),
         health: Mutex::new("200 OK"),
+        leader: Mutex::default(),
         checks: watch::Sender::default(),
     });
     let shared = (Arc::clone(&node), Arc::new(Mutex::new(respond)));
@@ -52,6 +54,8 @@ pub(crate) async fn node(respond: impl FnMut(&str) -> String + Send + 'static) -
                 let response = if request.contains("sys/health") {
                     node.checks.send_modify(|count| *count += 1);
                     answer(&node.health.lock().unwrap(), "", "")
+                } else if request.contains("sys/leader") {
+                    ok(node.leader.lock().unwrap().clone())
                 } else {
                     node.asked.lock().unwrap().push(request.clone());
                     respond.lock().unwrap()(&request)

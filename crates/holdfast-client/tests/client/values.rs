@@ -1,7 +1,7 @@
 //! Caches, watches and live values with a server that has no events.
 
 use crate::mock::{MockNode, answer, node, ok, refusal};
-use holdfast_client::{Client, ErrorKind, Event};
+use holdfast_client::{Client, DatabaseAccount, ErrorKind, Event, Live};
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,6 @@ fn version(number: u32) -> String {
 async fn server(poll_ms: u64, first: String) -> (Arc<MockNode>, Client, Sender<String>) {
     let (sender, response) = tokio::sync::watch::channel(first);
     let server = node(move |request| match request {
-        _ if request.contains("sys/leader") => ok(json!({})),
         _ if request.contains("sys/") => refusal(404, "unsupported path"),
         _ => response.borrow().clone(),
     })
@@ -142,4 +141,56 @@ async fn wrapped_and_plain_responses_are_not_lost() {
     response.send_replace(answer("200 OK", "", "PEM"));
     assert!(client.read("pki/ca/pem").await.is_err());
     assert_eq!(client.read_bytes("pki/ca/pem").await.unwrap(), b"PEM");
+}
+
+#[tokio::test]
+async fn valid_account_survives_a_400_and_is_not_replaced_for_each_wish() {
+    let account = json!({ "lease_id": "l", "lease_duration": 3600, "data": { "username": "u", "password": "p" } });
+    let (server, client, response) = server(60_000, ok(account)).await;
+    let live = client.database("db").live("a").await.unwrap();
+    for _ in 0..6 {
+        live.replace(&live.current().unwrap()).await.unwrap();
+    }
+    assert!(server.count("creds") < 6);
+    let live = client.database("db").live("a").await.unwrap();
+    response.send_replace(refusal(400, "no"));
+    let first = live.current().unwrap();
+    assert!(Arc::ptr_eq(&first, &live.replace(&first).await.unwrap()));
+}
+
+#[tokio::test]
+async fn password_of_a_static_role_ends_with_its_rotation() {
+    let account = |password| {
+        ok(
+            json!({ "data": { "username": "u", "password": password, "ttl": 1, "rotation_period": 5 } }),
+        )
+    };
+    let (_server, client, response) = server(60_000, account("one")).await;
+    let cache = client.cache("kv/").serve_stale(Duration::MAX);
+    cache.read("db/static-creds/a").await.unwrap();
+    let mut live = client.database("db").live_static("a").await.unwrap();
+    response.send_replace(account("two"));
+    while live.next().await.unwrap().unwrap().password.expose() == "one" {}
+    response.send_replace(String::new());
+    assert!(live.next().await.unwrap().is_err());
+    assert!(cache.read("db/static-creds/a").await.is_err());
+    response.send_replace(account("two"));
+    assert_eq!(live.get().await.unwrap().password.expose(), "two");
+}
+
+#[tokio::test]
+async fn concurrent_misses_are_one_request() {
+    let (server, client, _response) = server(60_000, version(1)).await;
+    let cache = client.cache("kv/");
+    futures::future::try_join_all((0..100).map(|_| cache.read("kv/data/a")))
+        .await
+        .unwrap();
+    assert_eq!(server.count("kv/data/a"), 1);
+}
+
+#[test]
+fn live_value_needs_no_client_and_no_runtime() {
+    let (live, set) = Live::manual(DatabaseAccount::new("one", "p"));
+    set(Ok(DatabaseAccount::new("two", "p")));
+    assert_eq!(live.current().unwrap().username, "two");
 }
