@@ -20,6 +20,7 @@ edition = "2024"
 [workspace]
 
 [dependencies]
+deadpool = "0.12"
 holdfast-client = { git = "file://REPOSITORY" }
 serde = { version = "1", features = ["derive"] }
 serde_json = "1"
