@@ -12,6 +12,7 @@ use crate::proxy::Proxy;
 use crate::signals::Signals;
 use crate::sources::Sources;
 use crate::supervise::{OnChange, Supervisor};
+use crate::systemd;
 use crate::writer;
 use crate::{OutputFile, WriteMode};
 use holdfast_os::Signal;
@@ -62,7 +63,7 @@ pub async fn agent(mut config: Config, connection: Connection) -> Result<u8, Err
     let exec = config.exec.take();
     if config.exits_after_auth && exec.is_none() {
         return tokio::select! {
-            done = finish_once(&config, keeper, &sources) => done,
+            done = finish_once(&config, keeper, &sources) => done.inspect(|_| systemd::notify("READY=1")),
             _ = stopped(&mut signals) => Err(Error::invalid("stopped before everything was written")),
         };
     }
@@ -82,19 +83,17 @@ pub async fn agent(mut config: Config, connection: Connection) -> Result<u8, Err
     if !config.templates.is_empty() {
         let (config, sources) = (Arc::clone(&config), Arc::clone(&sources));
         tasks.spawn(async move {
-            let changes = sources.changes();
-            writer::write_templates(&config.templates, &sources, changes, config.retries, false)
-                .await?;
+            writer::write_templates(&config, &sources, false).await?;
             Ok(0)
         });
     }
     let stop = signals.sender();
-    let mut command = pin!(async {
+    let mut command = pin!(systemd::ready_until(async {
         match &exec {
             Some(exec) => supervise(exec, &config, &sources, &mut signals).await,
             None => stopped(&mut signals).await,
         }
-    });
+    }));
     let ended = tokio::select! {
         code = &mut command => {
             shut_down(&mut tasks, &login, revoke_grace).await;
@@ -120,12 +119,13 @@ async fn shut_down(
         tracing::info!(?grace, "waiting before the token is revoked");
         sleep(grace).await;
     }
-    // Before the revocation, or the agent would log in again.
+    let client = login.kept();
+    // Before the revocation, or templates would ask for new leases.
     tasks.shutdown().await;
-    let Some(client) = revoke_grace.and_then(|_| login.client_now()) else {
+    let Some(client) = revoke_grace.and(client) else {
         return;
     };
-    let revoked = timeout(REVOKE_TIME_MAX, client.token_auth().revoke_self()).await;
+    let revoked = timeout(REVOKE_TIME_MAX, client.logout()).await;
     match revoked {
         Ok(Ok(())) => tracing::info!("token revoked"),
         Ok(Err(error)) => tracing::warn!(error = chain(&error), "cannot revoke the token"),
@@ -202,8 +202,7 @@ async fn finish_once(
         return Err(Error::invalid("exit_after_auth needs auto_auth"));
     };
     keeper.log_in().await?;
-    let changes = sources.changes();
-    writer::write_templates(&config.templates, sources, changes, config.retries, true).await?;
+    writer::write_templates(config, sources, true).await?;
     keeper.sinks.written().await;
     Ok(0)
 }
@@ -222,7 +221,7 @@ async fn supervise(
     };
     let supervisor = Supervisor {
         command: &exec.command,
-        removed: &[],
+        removed: &[systemd::NOTIFY_SOCKET],
         files: None,
         output: exec.output.each_ref().map(Option::as_deref),
         masks_stdout: false,

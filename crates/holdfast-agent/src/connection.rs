@@ -3,13 +3,16 @@
 use crate::config::Server;
 use crate::device::Device;
 use crate::error::Error;
-use holdfast_client::{Client, HttpProxy, Token, ca_files};
+use holdfast_client::{Client, ClientBuilder, HttpProxy, Token, ca_files};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use zeroize::Zeroizing;
 
 /// Address that is used if there is no other.
 const DEFAULT_ADDRESS: &str = "https://127.0.0.1:8200";
+
+/// The agent notices within this time that a token or a cached lease is revoked.
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(7);
 
 /// Where the cluster is and how to recognise it. Its clients follow changes of the files.
 #[derive(Clone, Default)]
@@ -68,10 +71,15 @@ impl Connection {
 
     /// A client without a token.
     pub(crate) fn client(&self, wrap_ttl: Option<Duration>) -> Result<Client, Error> {
+        Ok(self.builder(wrap_ttl)?.build()?)
+    }
+
+    pub(crate) fn builder(&self, wrap_ttl: Option<Duration>) -> Result<ClientBuilder, Error> {
         let mut builder = Client::builder()
             .proxy(self.proxy.clone().map_or_else(default_proxy, Ok)?)
             .addrs(self.addresses.iter().cloned())
             .namespace(self.namespace.clone().unwrap_or_default())
+            .token_check_interval(CHECK_INTERVAL)
             .skip_verify(self.skip_verify);
         for (name, value) in &self.headers {
             builder = builder.header(name, value);
@@ -96,7 +104,7 @@ impl Connection {
                 .client_cert(pem.to_vec())
                 .reload_client_cert_from(self.certificate.iter().chain(&self.key));
         }
-        Ok(builder.reload_with(holdfast_text::read_pem).build()?)
+        Ok(builder.reload_with(holdfast_text::read_pem))
     }
 
     pub(crate) fn authority_pem(&self) -> Result<Option<Vec<u8>>, Error> {

@@ -1,34 +1,42 @@
 //! The token in use, as the parts of the agent see it.
 
-use holdfast_client::Client;
-use std::sync::Arc;
-use tokio::sync::{Notify, watch};
+use holdfast_client::{Client, Token};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+/// Maximum time that a request of the agent waits for a login.
+const LOGIN_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// The client whose token the SDK renews and replaces. It belongs to the keeper, so that this ends with the keeper.
+type KeptClient = Arc<OnceLock<Weak<Client>>>;
 
 /// Gives out the client with the current token. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Login {
     current: watch::Receiver<Option<Client>>,
-    doubts: Arc<Notify>,
+    kept: KeptClient,
 }
 
 /// The side that logs in.
 #[derive(Clone)]
 pub(crate) struct LoginSender {
     current: watch::Sender<Option<Client>>,
-    doubts: Arc<Notify>,
+    kept: KeptClient,
 }
 
 impl Login {
     pub(crate) fn channel() -> (LoginSender, Self) {
         let (sender, current) = watch::channel(None);
-        let doubts = Arc::new(Notify::new());
+        let kept = KeptClient::default();
         let login = Self {
             current,
-            doubts: Arc::clone(&doubts),
+            kept: Arc::clone(&kept),
         };
         let sender = LoginSender {
             current: sender,
-            doubts,
+            kept,
         };
         (sender, login)
     }
@@ -65,9 +73,22 @@ impl Login {
         }
     }
 
-    /// Reports that the server refused the token. It is checked, and replaced if it is no longer valid.
-    pub(crate) fn doubt(&self) {
-        self.doubts.notify_one();
+    pub(crate) fn kept(&self) -> Option<Arc<Client>> {
+        self.kept.get()?.upgrade()
+    }
+
+    /// The current token, if there is one or the first login gives one soon.
+    pub(crate) async fn token(&self) -> Option<Token> {
+        let mut current = self.current.clone();
+        let client = timeout(LOGIN_WAIT_MAX, current.wait_for(Option::is_some)).await;
+        client.ok()?.ok()?.as_ref()?.current_token()
+    }
+
+    /// Reports that the server refused a token. Returns its successor if it is no longer valid.
+    pub(crate) async fn replace_token(&self, refused: &Token) -> Option<Token> {
+        timeout(LOGIN_WAIT_MAX, self.kept()?.replace_token(refused))
+            .await
+            .ok()?
     }
 }
 
@@ -84,8 +105,7 @@ impl LoginSender {
         });
     }
 
-    /// Completes when somebody doubts the token.
-    pub(crate) async fn doubted(&self) {
-        self.doubts.notified().await;
+    pub(crate) fn set_kept(&self, client: &Arc<Client>) {
+        self.kept.get_or_init(|| Arc::downgrade(client));
     }
 }

@@ -11,7 +11,6 @@ use crate::template::RenderError;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use zeroize::Zeroizing;
 
@@ -104,25 +103,27 @@ impl Due {
     }
 }
 
-/// Writes all templates whenever something changes. Returns after the first time if asked to.
+/// Writes all templates whenever something changes, and restores their files at each interval. Returns after the first time if
+/// asked to.
 pub(crate) async fn write_templates(
-    templates: &[FileTemplate],
+    config: &Config,
     sources: &Arc<Sources>,
-    mut changes: watch::Receiver<u64>,
-    retries: Option<u32>,
     once: bool,
 ) -> Result<(), Error> {
-    let mut attempts = Attempts::new(retries);
+    let (templates, mut changes) = (&config.templates, sources.changes());
+    let mut attempts = Attempts::new(config.retries);
+    let mut rendered: Vec<Option<Zeroizing<Vec<u8>>>> = vec![None; templates.len()];
+    let mut checked = Instant::now();
     let exactly = |at| Some(Due { at, latest: at });
     let mut dues = vec![exactly(Instant::now()); templates.len()];
-    changes.mark_unchanged();
     loop {
         let (mut failed, mut is_temporary, mut commands) = (Vec::new(), true, Vec::new());
-        for (template, due) in templates.iter().zip(&mut dues) {
+        for ((template, due), last) in templates.iter().zip(&mut dues).zip(&mut rendered) {
             if due.take_if(|due| due.at <= Instant::now()).is_none() {
                 continue;
             }
-            match write(template, sources).await {
+            let text = template.source.source.render(sources).await;
+            match text.and_then(|text| write(template, last.insert(text))) {
                 Ok(has_changed) => commands.extend(has_changed.then_some(template)),
                 Err(error) => {
                     let file = template.destination.display();
@@ -146,6 +147,10 @@ pub(crate) async fn write_templates(
         }
         tokio::select! {
             () = sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => {}
+            () = sleep(config.interval.max(PAUSE_MIN).saturating_sub(checked.elapsed())) => {
+                restore(templates, &rendered).await;
+                checked = Instant::now();
+            }
             changed = changes.changed() => {
                 if changed.is_err() {
                     return Ok(());
@@ -156,6 +161,22 @@ pub(crate) async fn write_templates(
             }
         }
     }
+}
+
+/// Writes deleted or changed files again. A new rendering could differ each time, as one with a timestamp does.
+async fn restore(templates: &[FileTemplate], rendered: &[Option<Zeroizing<Vec<u8>>>]) {
+    let mut changed = Vec::new();
+    for (template, text) in templates.iter().zip(rendered) {
+        match text.as_ref().map(|text| write(template, text)) {
+            Some(Ok(true)) => changed.push(template),
+            Some(Err(error)) => {
+                let file = template.destination.display();
+                tracing::error!(%file, %error, "cannot restore a template");
+            }
+            Some(Ok(false)) | None => {}
+        }
+    }
+    run_commands(&changed).await;
 }
 
 /// Runs each command once, after all files are written: a service may need a new certificate and
@@ -173,8 +194,7 @@ async fn run_commands(changed: &[&FileTemplate]) {
 }
 
 /// Returns whether the file has changed.
-async fn write(template: &FileTemplate, sources: &Arc<Sources>) -> Result<bool, RenderError> {
-    let text = template.source.source.render(sources).await?;
+fn write(template: &FileTemplate, text: &[u8]) -> Result<bool, RenderError> {
     let file = Written {
         path: &template.destination,
         mode: template.mode,
@@ -182,7 +202,7 @@ async fn write(template: &FileTemplate, sources: &Arc<Sources>) -> Result<bool, 
         creates_directories: template.creates_directories,
         keeps_backup: template.keeps_backup,
     };
-    let changed = file.replace(&text);
+    let changed = file.replace(text);
     let changed = changed.map_err(|error| RenderError::new(error, true))?;
     if changed {
         let file = template.destination.display();

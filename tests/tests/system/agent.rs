@@ -81,6 +81,15 @@ async fn wait_for(file: &Path, expected: &str) {
     .await;
 }
 
+async fn curl(port: u16, path: &str) -> String {
+    let url = format!("http://127.0.0.1:{port}/v1/{path}");
+    let mut curl = tokio::process::Command::new("curl");
+    curl.args(["--silent", "--include", "--noproxy", "*", &url]);
+    // An empty header counts as none.
+    curl.args(["--header", "X-Vault-Token;"]);
+    String::from_utf8_lossy(&curl.output().await.expect("curl").stdout).into_owned()
+}
+
 #[tokio::test]
 async fn agent_writes_templates_and_serves_clients() {
     let mut cluster = Cluster::ready(1).await;
@@ -114,19 +123,11 @@ async fn agent_writes_templates_and_serves_clients() {
     put(&root, "second").await;
     wait_for(&file, "app:second").await;
     wait_for(&dir.join("commands"), "written\nwritten\n").await;
+    std::fs::remove_file(&file).expect("a file");
+    wait_for(&file, "app:second").await;
 
     // An unmodified client needs no token.
-    let get = |path: &str| {
-        let url = format!("http://127.0.0.1:{port}/v1/{path}");
-        let mut curl = tokio::process::Command::new("curl");
-        curl.args(["--silent", "--include", "--noproxy", "*", &url]);
-        // An empty header counts as none.
-        curl.args(["--header", "X-Vault-Token;"]);
-        async move {
-            let output = curl.output().await.expect("curl");
-            String::from_utf8_lossy(&output.stdout).into_owned()
-        }
-    };
+    let get = |path| curl(port, path);
     let answer = get("secret/data/app").await;
     assert!(
         answer.contains("second")
@@ -136,15 +137,21 @@ async fn agent_writes_templates_and_serves_clients() {
     );
     assert!(get("secret/data/other").await.contains("403"));
 
+    let mount = "sys/internal/ui/mounts/secret/app";
+    assert!(get(mount).await.contains("MISS"));
     cluster.node(1).kill();
+    assert!(get(mount).await.contains("STALE"));
     let answer = get("secret/data/app").await;
     assert!(
         answer.contains("second") && answer.contains("x-cache: STALE"),
         "{answer}"
     );
-    assert!(get("secret/data/other").await.contains("502"));
-    cluster.start(1).await;
-    cluster.unseal(1).await;
+    let restart = async {
+        cluster.start(1).await;
+        cluster.unseal(1).await;
+    };
+    let (answer, ()) = tokio::join!(get("secret/data/other"), restart);
+    assert!(answer.contains("403"), "{answer}");
     eventually("the cluster to take writes", || async {
         let secret = json!({ "data": { "user": "app", "password": "third" } });
         root.post("secret/data/app", secret).await.status == 200
@@ -330,4 +337,64 @@ async fn command_runs_with_secrets_and_masked_output() {
     let ended = run(&cluster, &["--secret", "secret/missing"], "true");
     assert_eq!(ended.status.code(), Some(1));
     assert!(text(&ended.stderr).contains("no secret at secret/missing"));
+}
+
+#[tokio::test]
+async fn proxy_replaces_its_revoked_token_and_renews_those_of_clients() {
+    let cluster = Cluster::ready(1).await;
+    let (root, port) = (cluster.root(1), free_port());
+    put(&root, "first").await;
+    create_role(&root, cluster.dir()).await;
+    let config = format!(r#"listener "tcp" {{ address = "127.0.0.1:{port}" tls_disable = true }}"#);
+    let _agent = agent(
+        &cluster,
+        "agent",
+        &format!("{config}\ncache {{ use_auto_auth_token = true }}"),
+    );
+    let proxy = Http::new(&format!("http://127.0.0.1:{port}"));
+    let token = || read_to_string(cluster.dir().join("token")).unwrap_or_default();
+    eventually("the login", async || !token().is_empty()).await;
+    let brief = json!({ "ttl": "6s", "policies": ["default"] });
+    let admin = proxy.with_token(&cluster.keys.root_token);
+    admin
+        .post("sys/namespaces/team", json!({}))
+        .await
+        .expect(200);
+    let mut clients = Vec::new();
+    for issuer in [&admin, &root] {
+        let issued = issuer
+            .post("team/auth/token/create", brief.clone())
+            .await
+            .expect(200);
+        clients.push(
+            root.with_token(
+                issued.body["auth"]["client_token"]
+                    .as_str()
+                    .expect("a token"),
+            ),
+        );
+    }
+
+    let revoke = async |token: &str| {
+        root.post("auth/token/revoke", json!({ "token": token }))
+            .await
+            .expect(204)
+    };
+    revoke(&token()).await;
+    let (read, write) = tokio::join!(
+        proxy.get("secret/data/app"),
+        proxy.post("cubbyhole/a", json!({ "a": 1 }))
+    );
+    read.expect(200);
+    write.expect(204);
+    let idle = token();
+    revoke(&idle).await;
+    eventually("a login without a request", async || token() != idle).await;
+
+    let status = async |at: usize| clients[at].get("team/auth/token/lookup-self").await.status;
+    eventually("the token that bypassed the agent to expire", async || {
+        status(1).await == 403
+    })
+    .await;
+    assert_eq!(status(0).await, 200);
 }

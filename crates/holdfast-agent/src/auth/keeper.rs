@@ -6,13 +6,14 @@ use super::{Authenticator, LoggedIn, Sinks};
 use crate::error::{Error, chain};
 use crate::login::LoginSender;
 use crate::pause;
-use holdfast_client::{Auth, Client, LoginMethod, SdkError};
+use holdfast_client::{Auth, Client, LoginMethod, OUTAGE_PAUSE_MAX, SdkError};
 use std::future::pending;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-/// Minimum interval between the agent's checks of a refused token, and its default initial backoff.
+/// The agent's default initial backoff after a failed login.
 const WAIT_MIN: Duration = Duration::from_secs(1);
 
 /// Keeps one token valid.
@@ -49,7 +50,13 @@ impl Keeper {
                 Ok(logged_in) => return Ok(logged_in),
                 Err(error) if self.exits_on_error => return Err(error),
                 Err(error) => {
-                    let wait = pause::after_failures(failures, self.pause_min, self.pause_max);
+                    let pause_max = match &error {
+                        Error::Call { source, .. } if source.kind().is_transient() => {
+                            OUTAGE_PAUSE_MAX.clamp(self.pause_min, self.pause_max)
+                        }
+                        _ => self.pause_max,
+                    };
+                    let wait = pause::after_failures(failures, self.pause_min, pause_max);
                     let seconds = wait.as_secs();
                     tracing::warn!(error = chain(&error), seconds, "login failed, will retry");
                     sleep(wait).await;
@@ -93,12 +100,9 @@ impl Keeper {
                 })
                 .await
                 .expect("it reports failures by the channel");
-            loop {
-                login.doubted().await;
-                // If the token is no longer valid, this makes the SDK log in again.
-                drop(client.token_auth().lookup_self().await);
-                sleep(WAIT_MIN).await;
-            }
+            let client = Arc::new(client);
+            login.set_kept(&client);
+            pending().await
         };
         tokio::select! {
             error = failure.recv() => error.unwrap_or_else(|| Error::invalid("the login task failed")),

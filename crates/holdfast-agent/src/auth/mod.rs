@@ -55,7 +55,7 @@ impl Authenticator {
     pub(crate) fn new(auth: AutoAuth, connection: &Connection) -> Result<Self, Error> {
         let mut connection = connection.clone();
         connection.namespace = Some(auth.namespace);
-        let client = connection.client(auth.wrap_ttl)?;
+        let client = connection.client(auth.wrap_ttl)?.with_lockout_protection();
         if let Method::Certificate {
             authority,
             certificate,

@@ -4,8 +4,8 @@
 //! - Answers with a lease, until the lease ends. The proxy renews it.
 //! - KV secrets, only for an outage of the cluster, if `outage_time` is set.
 //!
-//! An answer is given only to the token that got it, and only if the cluster accepted this token within the last minute.
-//! During an outage, nobody can ask the cluster: a token that it accepted last gets answers for `outage_time`. The header
+//! An answer is given only to the token that got it. During an outage, nobody can ask the cluster: a token that it has not
+//! refused gets answers for `outage_time`. The header
 //! `X-Cache` says where an answer comes from: `MISS`, `HIT`, or `STALE` during an outage.
 
 mod cache;
@@ -19,6 +19,7 @@ use crate::socket::{Socket, Stream};
 use bytes::Bytes;
 use cache::{Answers, Found};
 use futures::future::join_all;
+use holdfast_client::Token;
 use http::header::{CONNECTION, CONTENT_TYPE, HOST, HeaderName, HeaderValue, UPGRADE};
 use http::uri::Authority;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
@@ -38,7 +39,7 @@ use tokio::io::copy_bidirectional;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use upstream::{Answer, Forward, Upstream};
+use upstream::{Answer, Forward, Unreachable, Upstream};
 
 /// Maximum size in bytes of a request body to the agent's API proxy, as on the server.
 const BODY_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -49,7 +50,8 @@ const BODY_TIME: Duration = Duration::from_secs(60);
 /// How long a client may take for the head of a request.
 const HEAD_TIME: Duration = Duration::from_secs(60);
 const TOKEN: HeaderName = HeaderName::from_static("x-vault-token");
-const CACHE: HeaderName = HeaderName::from_static("x-cache");
+/// A key belongs to a token. The SDK recognizes the words at the end.
+const OTHER_TOKEN: &str = "the outcome of the write is unknown: the agent may have had another token, so it cannot be repeated";
 
 /// The proxy with its open sockets.
 pub(crate) struct Proxy {
@@ -91,7 +93,7 @@ impl Proxy {
         let answers = config
             .cache
             .as_ref()
-            .map(|cache| Arc::new(Answers::new(cache, Arc::clone(&upstream))));
+            .map(|cache| Arc::new(Answers::new(cache, Arc::clone(&upstream), login.clone())));
         let mut sockets = Vec::new();
         for listener in std::mem::take(&mut config.listeners) {
             let rules = Rules {
@@ -124,7 +126,7 @@ impl Proxy {
         let Self { sockets, shared } = self;
         let mut tasks = JoinSet::new();
         if let Some(answers) = &shared.answers {
-            tasks.spawn(Arc::clone(answers).renew_leases());
+            tasks.spawn(Arc::clone(answers).watch_contact());
         }
         let sockets = sockets.into_iter().map(|(socket, rules)| {
             let (shared, rules) = (Arc::clone(&shared), Arc::new(rules));
@@ -227,18 +229,56 @@ impl Shared {
             headers: upstream::end_to_end(&parts.headers),
             body: body.to_bytes(),
         };
-        self.add_token(&mut forward.headers, is_of_page);
-        if let Some(client) = upgrade {
-            return self.websocket(forward, client).await;
-        }
-        match &self.answers {
-            Some(answers) => self.cached(answers, forward).await,
-            None => self.forwarded(&forward).await,
-        }
+        let token = match self.wants_token(&forward.headers, is_of_page) {
+            true => self.login.token().await,
+            false => None,
+        };
+        self.with_token(&mut forward, token, upgrade).await
     }
 
-    /// Adds the agent's token. Requests of web pages do not get it: a page could use them to reach secrets.
-    fn add_token(&self, headers: &mut HeaderMap, is_of_page: bool) {
+    /// Sends a request with the agent's token, if it is given, and again with a new one if that was revoked.
+    async fn with_token(
+        &self,
+        forward: &mut Forward,
+        token: Option<Token>,
+        mut upgrade: Option<OnUpgrade>,
+    ) -> Response<Body> {
+        let Some(token) = token else {
+            return self.send(forward, &mut upgrade).await;
+        };
+        if forward
+            .headers
+            .get("x-holdfast-attempt")
+            .is_some_and(|attempt| attempt == "repeated")
+        {
+            return refusal(StatusCode::SERVICE_UNAVAILABLE, OTHER_TOKEN);
+        }
+        set_token(&mut forward.headers, &token);
+        let response = self.send(forward, &mut upgrade).await;
+        // The SDK reports 403 only if no attempt has taken effect.
+        if response.status() == StatusCode::FORBIDDEN
+            && let Some(token) = self.login.replace_token(&token).await
+        {
+            set_token(&mut forward.headers, &token);
+            return self.send(forward, &mut upgrade).await;
+        }
+        response
+    }
+
+    async fn send(&self, forward: &mut Forward, upgrade: &mut Option<OnUpgrade>) -> Response<Body> {
+        let response = match &self.answers {
+            _ if upgrade.is_some() => self.websocket(forward, upgrade).await,
+            Some(answers) if cache::is_eligible(forward) => {
+                answers.get(forward).await.map(Found::response)
+            }
+            Some(answers) => answers.pass(forward).await,
+            None => self.upstream.send(forward).await.map(upstream::streamed),
+        };
+        response.unwrap_or_else(unreachable_cluster)
+    }
+
+    /// Requests of web pages do not get the agent's token: a page could use them to reach secrets.
+    fn wants_token(&self, headers: &HeaderMap, is_of_page: bool) -> bool {
         let is_credential = |name: &HeaderName| {
             let name = name.as_str();
             ["x-vault-token", "authorization"].contains(&name)
@@ -252,37 +292,30 @@ impl Shared {
                 .any(|(name, value)| is_credential(name) && !value.is_empty()),
             TokenUse::Always => true,
         };
-        if !is_wanted {
-            return;
-        }
-        if is_of_page {
+        if is_wanted && is_of_page {
             tracing::info!("auto-auth token withheld from a possible browser request");
-            return;
         }
-        let client = self.login.client_now();
-        let token = client.as_ref().and_then(|client| client.token_in_use());
-        if let Some(mut token) = token.and_then(|token| HeaderValue::from_str(token.expose()).ok())
-        {
-            token.set_sensitive(true);
-            headers.remove("authorization");
-            headers.insert(TOKEN, token);
-        }
+        is_wanted && !is_of_page
     }
 
     /// Connects a client with a node, for `holdfast watch`.
-    async fn websocket(&self, mut forward: Forward, client: OnUpgrade) -> Response<Body> {
+    async fn websocket(
+        &self,
+        forward: &mut Forward,
+        upgrade: &mut Option<OnUpgrade>,
+    ) -> Result<Response<Body>, Unreachable> {
         let Ok(place) = Arc::clone(&self.websockets).try_acquire_owned() else {
             let text = "too many WebSockets are open";
-            return refusal(StatusCode::SERVICE_UNAVAILABLE, text);
+            return Ok(refusal(StatusCode::SERVICE_UNAVAILABLE, text));
         };
         for (name, value) in [(CONNECTION, "upgrade"), (UPGRADE, "websocket")] {
             let value = HeaderValue::from_static(value);
             forward.headers.insert(name, value);
         }
-        let answer = match self.upstream.send(&forward).await {
-            Ok(answer) if answer.status() == StatusCode::SWITCHING_PROTOCOLS => answer,
-            Ok(answer) => return upstream::streamed(answer),
-            Err(_) => return unreachable_cluster(),
+        let answer = self.upstream.send(forward).await?;
+        let Some(client) = upgrade.take_if(|_| answer.status() == StatusCode::SWITCHING_PROTOCOLS)
+        else {
+            return Ok(upstream::streamed(answer));
         };
         let mut response = Response::new(Body::from(""));
         *response.status_mut() = answer.status();
@@ -294,34 +327,7 @@ impl Shared {
                 drop(copied);
             }
         });
-        response
-    }
-
-    async fn forwarded(&self, forward: &Forward) -> Response<Body> {
-        match self.upstream.send(forward).await {
-            Ok(response) => upstream::streamed(response),
-            Err(_) => unreachable_cluster(),
-        }
-    }
-
-    async fn cached(&self, answers: &Arc<Answers>, forward: Forward) -> Response<Body> {
-        if !cache::is_eligible(&forward) {
-            let response = self.forwarded(&forward).await;
-            if response.status().is_success() {
-                answers.after_write(&forward);
-            }
-            return response;
-        }
-        match answers.get(&forward).await {
-            Ok(Found { answer, from, age }) => {
-                let mut response = answer.response();
-                let headers = response.headers_mut();
-                headers.insert(CACHE, HeaderValue::from_static(from));
-                headers.insert("age", HeaderValue::from(age.as_secs()));
-                response
-            }
-            Err(_) => unreachable_cluster(),
-        }
+        Ok(response)
     }
 
     /// The agent's own API.
@@ -365,11 +371,22 @@ fn is_local_host(host: &HeaderValue) -> bool {
     })
 }
 
-fn unreachable_cluster() -> Response<Body> {
-    refusal(
-        StatusCode::BAD_GATEWAY,
-        "the agent cannot reach the cluster; a write may or may not have been carried out",
-    )
+fn set_token(headers: &mut HeaderMap, token: &Token) {
+    if let Ok(mut token) = HeaderValue::from_str(token.expose()) {
+        token.set_sensitive(true);
+        headers.remove("authorization");
+        headers.insert(TOKEN, token);
+    }
+}
+
+fn unreachable_cluster(why: Unreachable) -> Response<Body> {
+    let text = match why.was_sent {
+        true => {
+            "the agent cannot reach the cluster; the request may or may not have been carried out"
+        }
+        false => "the agent cannot reach the cluster, and has sent nothing; its log has the cause",
+    };
+    refusal(StatusCode::BAD_GATEWAY, text)
 }
 
 pub(crate) fn refusal(status: StatusCode, error: &str) -> Response<Body> {

@@ -1,9 +1,9 @@
-//! Sends requests to the cluster, unchanged.
+//! Sends requests to the cluster through the SDK, which retries them.
 
 use crate::connection::Connection;
-use crate::error::Error;
+use crate::error::{Error, chain};
 use bytes::Bytes;
-use holdfast_client::Client;
+use holdfast_client::{Client, ErrorKind};
 use http::header::{
     CONNECTION, CONTENT_LENGTH, HOST, HeaderName, TE, TRAILER, TRANSFER_ENCODING, UPGRADE,
 };
@@ -13,6 +13,8 @@ use reqwest::Body;
 use std::time::Duration;
 use tokio::time::timeout;
 
+/// Maximum time that the agent's API proxy retries a request. The last attempt must end before hvac gives up, after 30 s.
+const RETRY_TIME_MAX: Duration = Duration::from_secs(20);
 /// Longest time without an answer from a node.
 const ANSWER_TIME: Duration = Duration::from_secs(90);
 /// Maximum size in bytes of a response body that the agent's API proxy buffers.
@@ -38,6 +40,12 @@ pub(super) struct Answer {
 }
 
 impl Answer {
+    /// `None` unless it is an error.
+    pub(super) fn kind(&self) -> Option<ErrorKind> {
+        let status = self.status.as_u16();
+        (status >= 400).then(|| ErrorKind::of_response(status, &self.body))
+    }
+
     pub(super) fn response(self) -> Response<Body> {
         let mut response = Response::new(Body::from(self.body));
         *response.status_mut() = self.status;
@@ -48,13 +56,21 @@ impl Answer {
 
 /// No node answered.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Unreachable;
+pub(super) struct Unreachable {
+    pub(super) was_sent: bool,
+}
 
-pub(super) struct Upstream(Client);
+const LOST: Unreachable = Unreachable { was_sent: true };
+
+pub(super) struct Upstream(pub(super) Client);
 
 impl Upstream {
     pub(super) fn new(connection: &Connection) -> Result<Self, Error> {
-        connection.client(None).map(Self)
+        let builder = connection.builder(None)?;
+        Ok(Self(match connection.retries {
+            Some(_) => builder.build()?,
+            None => builder.patience(RETRY_TIME_MAX).build()?,
+        }))
     }
 
     pub(super) async fn send(&self, forward: &Forward) -> Result<reqwest::Response, Unreachable> {
@@ -63,10 +79,15 @@ impl Upstream {
             .uri(&forward.target);
         let mut request = request
             .body(forward.body.clone())
-            .map_err(|_| Unreachable)?;
+            .map_err(|_| Unreachable { was_sent: false })?;
         request.headers_mut().clone_from(&forward.headers);
         let response = timeout(ANSWER_TIME, self.0.forward(request)).await;
-        response.ok().and_then(Result::ok).ok_or(Unreachable)
+        response.or(Err(LOST))?.map_err(|error| {
+            tracing::warn!(error = chain(&error), "cannot forward a request");
+            Unreachable {
+                was_sent: !matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Config),
+            }
+        })
     }
 }
 
@@ -109,7 +130,7 @@ pub(super) async fn whole(response: reqwest::Response) -> Result<Answer, Unreach
     let headers = end_to_end(response.headers());
     let body = Limited::new(Body::from(response), BODY_BYTES_MAX).collect();
     let Ok(Ok(body)) = timeout(ANSWER_TIME, body).await else {
-        return Err(Unreachable);
+        return Err(LOST);
     };
     Ok(Answer {
         status,

@@ -5,15 +5,16 @@
 //! until a newer one was read, also while the cluster cannot be reached.
 
 mod files;
+mod lease;
 mod mounts;
 
 use crate::login::Login;
 use crate::pause;
 use crate::template::pki::Bundle;
 use files::Files;
-use holdfast_client::{CallError, Change, Client, Request, Token, Watch};
+use holdfast_client::{CallError, Change, Client, OUTAGE_PAUSE_MAX, Request, Watch};
+use lease::{lease_of, renew};
 use mounts::{Mounts, common_path, is_below};
-use parking_lot::Mutex as Cell;
 use serde_json::{Map, Value as Json, json};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -22,6 +23,7 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
+pub(crate) use lease::Lease;
 pub(crate) use mounts::clean_path;
 
 /// Initial backoff (before jitter) after the agent fails to refresh a secret.
@@ -91,29 +93,6 @@ struct Entry {
     /// When to renew or read again.
     due: Instant,
     failures: u32,
-}
-
-/// What keeps a secret valid. Clones share the end.
-#[derive(Clone)]
-pub(crate) struct Lease {
-    id: String,
-    /// The secret is this token, which renews itself.
-    token: Option<Token>,
-    renewable: bool,
-    /// The first duration. When renewals give less than half of it, the lease is near its end.
-    first: Duration,
-    ends: Arc<Cell<Instant>>,
-}
-
-impl Lease {
-    /// When it ends, after the last renewal.
-    pub(crate) fn ends(&self) -> Instant {
-        *self.ends.lock()
-    }
-
-    fn ends_in(&self, time: Duration) {
-        *self.ends.lock() = Instant::now() + time;
-    }
 }
 
 /// All secrets in use.
@@ -277,14 +256,14 @@ impl Sources {
         }
     }
 
-    /// The previous token's leases are revoked with it, and what it read may depend on it.
+    /// The previous token's leases are revoked with it, and a restore may have changed what it read.
     async fn on_new_token(&self) {
         let mut entries = self.entries.lock().await;
         for (query, entry) in entries.iter_mut() {
             if let Some(lease) = entry.lease.take() {
                 lease.ends_in(Duration::ZERO);
                 entry.due = Instant::now();
-            } else if matches!(query, Query::Get(..)) {
+            } else if matches!(query, Query::Read(_) | Query::Get(..) | Query::List(_)) {
                 entry.due = Instant::now();
             }
         }
@@ -351,6 +330,12 @@ impl Sources {
             Ok(None) => self.fetch(&client, query).await,
             Err(error) => Err(error.at(query)),
         };
+        if let (Err(FetchError::Call { source, .. }), Some(token)) =
+            (&result, client.token_in_use())
+            && source.status() == Some(403)
+        {
+            self.login.replace_token(token).await;
+        }
         let mut entries = self.entries.lock().await;
         let Some(entry) = entries.get_mut(query) else {
             return false;
@@ -368,11 +353,13 @@ impl Sources {
                     error = crate::error::chain(&error),
                     "cannot refresh a secret, keeping the previous value"
                 );
-                if matches!(&error, FetchError::Call { source, .. } if source.status() == Some(403))
-                {
-                    self.login.doubt();
-                }
-                let wait = pause::after_failures(entry.failures, PAUSE_MIN, PAUSE_MAX);
+                let is_outage = matches!(&error, FetchError::Call { source, .. } if source.kind().is_transient());
+                let pause_max = if is_outage {
+                    OUTAGE_PAUSE_MAX
+                } else {
+                    PAUSE_MAX
+                };
+                let wait = pause::after_failures(entry.failures, PAUSE_MIN, pause_max);
                 entry.read = Instant::now();
                 entry.due = entry.read + wait;
                 entry.failures = entry.failures.saturating_add(1);
@@ -511,53 +498,6 @@ impl Failed {
             Self::Call(source) => FetchError::Call { path, source },
         }
     }
-}
-
-/// Renews a lease and returns its new duration; `None` if the secret has to be read again.
-async fn renew(client: &Client, lease: Option<&Lease>) -> Result<Option<Duration>, Failed> {
-    let Some(lease) = lease.filter(|lease| lease.renewable) else {
-        return Ok(None);
-    };
-    let renewed = if let Some(token) = &lease.token {
-        let client = client.with_token(token.clone());
-        let renewed = client.token_auth().renew_self().await;
-        renewed.map(|auth| auth.lease_duration)
-    } else {
-        let body = json!({ "lease_id": lease.id, "increment": lease.first.as_secs() });
-        let renewed = client.write("sys/leases/renew", body).await;
-        renewed.map(|secret| secret.map_or(0, |secret| secret.lease_duration))
-    };
-    match renewed {
-        Ok(seconds) => {
-            let time = Duration::from_secs(seconds);
-            lease.ends_in(time);
-            Ok(Some(time).filter(|time| *time * 2 >= lease.first))
-        }
-        Err(error) if error.status().is_some_and(|status| status < 500) => {
-            lease.ends_in(Duration::ZERO);
-            Ok(None)
-        }
-        Err(error) => Err(Failed::Call(error)),
-    }
-}
-
-fn lease_of(body: &Json) -> Option<Lease> {
-    let token = body["auth"]["client_token"].as_str().map(Token::new);
-    let (id, granted) = match token {
-        Some(_) => ("", &body["auth"]),
-        None => (body["lease_id"].as_str().filter(|id| !id.is_empty())?, body),
-    };
-    let first = match Duration::from_secs(granted["lease_duration"].as_u64()?) {
-        Duration::ZERO if token.is_some() => return None,
-        first => first,
-    };
-    Some(Lease {
-        id: id.to_owned(),
-        token,
-        renewable: granted["renewable"].as_bool().unwrap_or(false),
-        first,
-        ends: Arc::new(Cell::new(Instant::now() + first)),
-    })
 }
 
 /// Time until the password of a static role is changed, or that the `ttl` of a KV secret advises.

@@ -1,33 +1,38 @@
 //! Answers of the cluster, each for the token that got it.
 
 use super::TOKEN;
-use super::upstream::{Answer, Forward, Unreachable, Upstream, is_read, whole};
+use super::upstream::{Answer, Forward, Unreachable, Upstream, is_read, streamed, whole};
 use crate::config::Cache;
-use crate::pause;
-use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
+use crate::connection::CHECK_INTERVAL;
+use crate::login::Login;
+use holdfast_client::{Client, ErrorKind, OUTAGE_WAIT, Renewal, Request, Secret, Token};
+use http::{HeaderName, HeaderValue, Method, Response, StatusCode};
 use parking_lot::Mutex;
 use quick_cache::Weighter;
-use serde_json::{Value as Json, json};
+use reqwest::Body;
+use serde_json::Value as Json;
 use sha2::{Digest as _, Sha256};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OnceCell;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
-/// How long after the cluster accepted a token its cached answers are given.
+/// How long a leased answer is given while the cluster cannot confirm it.
 const TOKEN_TIME: Duration = Duration::from_secs(60);
 /// Maximum size in bytes of a response that the agent caches. Larger ones are only forwarded.
 const ANSWER_BYTES_MAX: usize = 1024 * 1024;
 /// Memory of an entry besides its body.
 const ENTRY_BYTES: u64 = 1024;
-/// Maximum number of recently validated tokens that the agent's cache tracks.
+/// Maximum number of tokens of its clients that the agent's cache renews.
 const TOKENS_MAX: usize = 10_000;
-/// How often leases are checked.
-const LEASE_CHECK: Duration = Duration::from_secs(5);
 /// Minimum TTL of a lease that the agent caches.
 const LEASE_MIN: Duration = Duration::from_secs(30);
+
+/// The CLI asks here before it reads a KV secret, so an outage needs this answer too.
+const MOUNT_LOOKUP: &str = "sys/internal/ui/mounts/";
 
 type Key = [u8; 32];
 type Flight = Arc<OnceCell<Result<Answer, Unreachable>>>;
@@ -40,22 +45,49 @@ pub(super) struct Found {
     pub(super) age: Duration,
 }
 
+impl Found {
+    pub(super) fn response(self) -> Response<Body> {
+        let mut response = self.answer.response();
+        let headers = response.headers_mut();
+        headers.insert("x-cache", HeaderValue::from_static(self.from));
+        headers.insert("age", HeaderValue::from(self.age.as_secs()));
+        response
+    }
+}
+
 /// An answer that is kept.
 struct Kept {
     answer: Answer,
     token: Key,
-    /// Headers with which its lease is renewed.
-    headers: HeaderMap,
-    target: String,
+    /// It has the token and the namespace of the request.
+    client: Client,
+    /// With the namespace.
+    path: String,
     since: Instant,
-    lease: Option<Lease>,
+    /// Its ID and its renewal.
+    lease: Option<(String, Renewal)>,
+    checks: Mutex<KeptChecks>,
 }
 
-struct Lease {
-    id: String,
-    first: Duration,
-    /// When it has to be renewed, and when it ends.
-    times: Mutex<(Instant, Instant)>,
+/// What the cluster has said about a kept answer.
+#[derive(Clone, Copy)]
+struct KeptChecks {
+    confirmed: Instant,
+    /// As of the last lookup.
+    token_end: Option<Instant>,
+    /// The first and the last time since then that the cluster was unavailable.
+    failed: Option<(Instant, Instant)>,
+}
+
+/// Removes what a write may have changed, also if it is cancelled or its outcome is unknown.
+struct PassedWrite<'a>(&'a Answers, Option<&'a Forward>);
+
+impl Drop for PassedWrite<'_> {
+    fn drop(&mut self) {
+        if let Some(forward) = self.1 {
+            self.0.after_write(forward);
+        }
+    }
 }
 
 #[derive(Clone)]
@@ -74,8 +106,9 @@ pub(super) struct Answers {
     /// Reads under way. Equal ones wait for the same answer. A write through this proxy empties it, so that no read that
     /// begins later gets an older answer.
     flights: Mutex<BTreeMap<Key, Flight>>,
-    /// When the cluster accepted a token.
-    tokens: Mutex<BTreeMap<Key, Instant>>,
+    /// The tokens that clients have obtained here, by their hashes.
+    tokens: Mutex<BTreeMap<Key, Renewal>>,
+    login: Login,
     /// When the cluster last answered.
     contact: Mutex<Instant>,
     outage_time: Duration,
@@ -106,7 +139,8 @@ pub(super) fn is_eligible(forward: &Forward) -> bool {
     let path = path(&forward.target);
     let is_own = ["sys/", "auth/", "cubbyhole/", "identity/"]
         .iter()
-        .any(|start| path.starts_with(start));
+        .any(|start| path.starts_with(start))
+        && !path.starts_with(MOUNT_LOOKUP);
     // The other headers of Vault and Holdfast change the answer.
     let changes_answer = |name: &HeaderName| {
         let name = name.as_str();
@@ -130,12 +164,13 @@ fn path(target: &str) -> &str {
 }
 
 impl Answers {
-    pub(super) fn new(cache: &Cache, upstream: Arc<Upstream>) -> Self {
+    pub(super) fn new(cache: &Cache, upstream: Arc<Upstream>, login: Login) -> Self {
         Self {
             upstream,
             kept: quick_cache::sync::Cache::with_weighter(10_000, cache.bytes, Bytewise),
             flights: Mutex::default(),
             tokens: Mutex::default(),
+            login,
             contact: Mutex::new(Instant::now()),
             outage_time: cache.outage_time,
         }
@@ -144,16 +179,53 @@ impl Answers {
     pub(super) fn clear(&self) {
         self.flights.lock().clear();
         self.kept.clear();
+        self.tokens.lock().clear();
     }
 
     /// The kept answer, or a new one. Equal requests that arrive together cause one.
     pub(super) async fn get(&self, forward: &Forward) -> Result<Found, Unreachable> {
         let (key, token) = keys(forward);
-        let kept = self.kept.get(&key);
-        if let Some(kept) = kept.as_ref().filter(|kept| kept.is_leased())
-            && self.accepts(token, forward).await
+        let is_failing = |kept: Arc<Kept>| {
+            kept.checks
+                .lock()
+                .failed
+                .is_some_and(|(_, last)| last.elapsed() < OUTAGE_WAIT)
+        };
+        if self.kept.get(&key).is_some_and(is_failing)
+            && let Some(found) = self.in_outage(key)
         {
-            return Ok(kept.found("HIT"));
+            return Ok(found);
+        }
+        let mut fresh = pin!(self.fresh(forward, key, token));
+        let result = match timeout(OUTAGE_WAIT, &mut fresh).await {
+            Ok(result) => result,
+            Err(_) => match self.after_failure(key) {
+                Some(found) => return Ok(found),
+                None => fresh.await,
+            },
+        };
+        match result {
+            Ok(found) if !is_outage(&found.answer) => Ok(found),
+            failed => self.after_failure(key).map_or(failed, Ok),
+        }
+    }
+
+    async fn fresh(&self, forward: &Forward, key: Key, token: Key) -> Result<Found, Unreachable> {
+        if let Some(kept) = self.kept.get(&key)
+            && let Some((id, renewal)) = &kept.lease
+            && !renewal.has_ended()
+        {
+            let is_valid = match kept.confirm(id).await {
+                Ok(()) => true,
+                Err(ErrorKind::InvalidToken | ErrorKind::InvalidRequest) => {
+                    self.kept.remove(&key);
+                    false
+                }
+                Err(_) => kept.checks.lock().confirmed.elapsed() < TOKEN_TIME,
+            };
+            if is_valid && !self.has_expired(&kept) {
+                return Ok(kept.found("HIT"));
+            }
         }
         let flight = Arc::clone(self.flights.lock().entry(key).or_default());
         let waiting = Waiting {
@@ -162,67 +234,71 @@ impl Answers {
             flight,
         };
         let flight = &waiting.flight;
-        let answer = flight.get_or_init(|| self.fetch(forward, key, token, flight));
-        let answer = answer.await.clone();
-        drop(waiting);
-        match answer {
-            Ok(answer) if !is_outage(&answer) => Ok(Found {
-                answer,
-                from: "MISS",
-                age: Duration::ZERO,
-            }),
-            other => match kept.filter(|_| self.is_in_outage_time(token)) {
-                Some(kept) => Ok(kept.found("STALE")),
-                None => other.map(|answer| Found {
-                    answer,
-                    from: "MISS",
-                    age: Duration::ZERO,
-                }),
-            },
-        }
+        let answer = flight
+            .get_or_init(|| self.fetch(forward, key, token, flight))
+            .await;
+        Ok(Found {
+            answer: answer.clone()?,
+            from: "MISS",
+            age: Duration::ZERO,
+        })
     }
 
-    /// Whether the cluster accepts the token, or did a short time ago.
-    async fn accepts(&self, token: Key, forward: &Forward) -> bool {
-        let last = self.tokens.lock().get(&token).copied();
-        if last.is_some_and(|last| last.elapsed() < TOKEN_TIME) {
-            return true;
-        }
-        let lookup = Forward {
-            method: Method::GET,
-            target: "/v1/auth/token/lookup-self".to_owned(),
-            headers: identity(&forward.headers),
-            body: Bytes::new(),
+    /// Whether its lease has expired, or the token with which the lease ends.
+    fn has_expired(&self, kept: &Kept) -> bool {
+        let (Some((_, lease)), Some(token)) = (&kept.lease, kept.client.token_in_use()) else {
+            return false;
         };
-        match self.upstream.send(&lookup).await {
-            Ok(response) if response.status().is_success() => {
-                self.accepted(token);
-                true
-            }
-            Ok(response) if response.status() == StatusCode::FORBIDDEN => {
-                self.forget(token);
-                false
-            }
-            _ => false,
-        }
+        let renewed_here = self
+            .tokens
+            .lock()
+            .get(&kept.token)
+            .map(Renewal::has_expired);
+        let token_has_ended = renewed_here.or_else(|| self.login.kept()?.token_has_ended(token));
+        lease.has_expired()
+            || token_has_ended.unwrap_or_else(|| kept.checks.lock().token_has_ended())
     }
 
-    fn accepted(&self, token: Key) {
+    fn after_failure(&self, key: Key) -> Option<Found> {
         let now = Instant::now();
-        *self.contact.lock() = now;
-        let mut tokens = self.tokens.lock();
-        if tokens.len() >= TOKENS_MAX {
-            tokens.retain(|_, last| last.elapsed() < TOKEN_TIME);
+        self.kept
+            .get(&key)?
+            .checks
+            .lock()
+            .failed
+            .get_or_insert((now, now))
+            .1 = now;
+        self.in_outage(key)
+    }
+
+    /// The answer that is given in place of the cluster's.
+    fn in_outage(&self, key: Key) -> Option<Found> {
+        let kept = self.kept.get(&key).filter(|kept| !self.has_expired(kept))?;
+        let checks = *kept.checks.lock();
+        if kept.lease.is_some() && checks.confirmed.elapsed() < TOKEN_TIME {
+            return Some(kept.found("HIT"));
         }
-        if tokens.len() < TOKENS_MAX {
-            tokens.insert(token, now);
+        let began = checks.failed?.0.min(*self.contact.lock());
+        (began.elapsed() < self.outage_time).then(|| kept.found("STALE"))
+    }
+
+    /// Notes when an outage begins, also while no client asks, until this is cancelled.
+    pub(super) async fn watch_contact(self: Arc<Self>) {
+        while !self.outage_time.is_zero() {
+            sleep((self.outage_time / 10).clamp(Duration::from_millis(500), CHECK_INTERVAL)).await;
+            let health = Request::get("sys/health").query("standbyok", "true");
+            if self.upstream.0.call(health).await.is_ok() {
+                *self.contact.lock() = Instant::now();
+            }
         }
     }
 
-    /// Removes everything that a token got.
-    fn forget(&self, token: Key) {
-        self.tokens.lock().remove(&token);
-        self.kept.retain(|_, kept| kept.token != token);
+    /// Removes everything that a token got, if the answer shows that it is invalid.
+    fn note_refusal(&self, token: Key, answer: &Answer) {
+        if answer.kind() == Some(ErrorKind::InvalidToken) {
+            self.tokens.lock().remove(&token);
+            self.kept.retain(|_, kept| kept.token != token);
+        }
     }
 
     async fn fetch(
@@ -237,130 +313,177 @@ impl Answers {
             return Ok(answer);
         }
         *self.contact.lock() = Instant::now();
-        if answer.status == StatusCode::FORBIDDEN {
-            // Its policies may not allow this path, or it is revoked. Then everything that it got is removed.
-            self.tokens.lock().remove(&token);
-            self.kept.remove(&key);
-            self.accepts(token, forward).await;
-            return Ok(answer);
-        }
-        self.accepted(token);
+        self.note_refusal(token, &answer);
+        let kept = Kept::new(self.client(forward), forward, token, &answer)
+            .filter(|kept| kept.lease.is_some() || !self.outage_time.is_zero());
         // After a write, the answer may be too old to keep.
-        let is_current = self
-            .flights
-            .lock()
+        let flights = self.flights.lock();
+        let is_current = flights
             .get(&key)
             .is_some_and(|current| Arc::ptr_eq(current, flight));
-        let kept = Kept::new(forward, token, &answer)
-            .filter(|kept| kept.is_leased() || !self.outage_time.is_zero());
-        match kept.filter(|_| is_current) {
+        match kept.filter(|kept| is_current || kept.lease.is_some()) {
             Some(kept) => self.kept.insert(key, Arc::new(kept)),
             None => drop(self.kept.remove(&key)),
         }
         Ok(answer)
     }
 
-    /// Whether kept answers are given in place of the cluster's, to a token that it accepted last.
-    fn is_in_outage_time(&self, token: Key) -> bool {
-        let is_accepted = self.tokens.lock().contains_key(&token);
-        is_accepted && self.contact.lock().elapsed() < self.outage_time
+    fn client(&self, forward: &Forward) -> Client {
+        let client = self
+            .upstream
+            .0
+            .with_token(Token::new(header(forward, "x-vault-token")));
+        client.with_namespace(header(forward, "x-vault-namespace"))
     }
 
-    /// Removes what a write may have changed.
-    pub(super) fn after_write(&self, forward: &Forward) {
-        if is_read(&forward.method) {
+    /// Forwards a request whose answer is not kept. A token in it is renewed from now on.
+    pub(super) async fn pass(&self, forward: &Forward) -> Result<Response<Body>, Unreachable> {
+        let mut write = PassedWrite(self, (!is_read(&forward.method)).then_some(forward));
+        let response = self.upstream.send(forward).await;
+        write.1.take_if(|_| match &response {
+            Ok(response) => {
+                response.status().is_client_error()
+                    || response.headers().contains_key("retry-after")
+            }
+            Err(why) => !why.was_sent,
+        });
+        let (response, path) = (response?, full_path(forward));
+        let issuer = format!("/{path}")
+            .split_once("/auth/")
+            .map(|(namespace, _)| namespace.trim_matches('/').to_owned());
+        let issuer = issuer.filter(|_| write.1.is_some() && !path.contains("auth/token/renew"));
+        if issuer.is_none() && response.status() != StatusCode::FORBIDDEN {
+            return Ok(streamed(response));
+        }
+        let answer = whole(response).await?;
+        self.note_refusal(keys(forward).1, &answer);
+        if let Some(namespace) = issuer {
+            self.keep_token(&namespace, &answer);
+        }
+        Ok(answer.response())
+    }
+
+    fn keep_token(&self, namespace: &str, answer: &Answer) {
+        let body: Json = serde_json::from_slice(&answer.body).unwrap_or_default();
+        if has_limited_uses(&body["auth"]) {
             return;
         }
+        let Ok(Secret {
+            auth: Some(auth), ..
+        }) = serde_json::from_value(body)
+        else {
+            return;
+        };
+        if auth.lease_duration == 0 {
+            return;
+        }
+        let mut tokens = self.tokens.lock();
+        if tokens.len() >= TOKENS_MAX {
+            tokens.retain(|_, renewal| !renewal.has_ended());
+        }
+        if tokens.len() >= TOKENS_MAX {
+            tracing::warn!(
+                limit = TOKENS_MAX,
+                "too many tokens, a new one will not be renewed"
+            );
+            return;
+        }
+        let renewal = self.upstream.0.with_namespace(namespace).keep_auth(&auth);
+        tokens.insert(hash(&[auth.client_token.expose().as_bytes()]), renewal);
+    }
+
+    fn after_write(&self, forward: &Forward) {
         self.flights.lock().clear();
-        let path = path(&forward.target);
-        let ends_something = path.contains("revoke")
-            || path.starts_with("sys/seal")
-            || path.starts_with("sys/mounts");
-        let mount = path.split('/').next().unwrap_or_default();
+        let path = full_path(forward);
+        let ends_something = ["revoke", "sys/seal", "sys/mounts"]
+            .iter()
+            .any(|part| path.contains(part));
+        let depth = header(forward, "x-vault-namespace")
+            .split('/')
+            .filter(|part| !part.is_empty())
+            .count();
         self.kept.retain(|_, kept| {
-            let is_near = self::path(&kept.target).split('/').next() == Some(mount);
-            !ends_something && (kept.lease.is_some() || !is_near)
+            let mut segments = kept.path.split('/').zip(path.split('/')).take(depth + 1);
+            !ends_something && (kept.lease.is_some() || segments.any(|(one, other)| one != other))
         });
     }
+}
 
-    /// Renews the leases of kept answers, until this is cancelled.
-    pub(super) async fn renew_leases(self: Arc<Self>) {
-        loop {
-            sleep(pause::spread(LEASE_CHECK)).await;
-            let all: Vec<(Key, Arc<Kept>)> = self.kept.iter().collect();
-            for (key, kept) in all {
-                let Some(lease) = &kept.lease else { continue };
-                let (due, end) = *lease.times.lock();
-                let goes_on = Instant::now() < end
-                    && (Instant::now() < due || self.renew(&kept, lease).await);
-                if !goes_on {
-                    self.kept.remove(&key);
-                }
-            }
+impl KeptChecks {
+    fn confirmed(token_end: Option<Instant>) -> Self {
+        Self {
+            confirmed: Instant::now(),
+            token_end,
+            failed: None,
         }
     }
 
-    /// Returns whether the lease goes on.
-    async fn renew(&self, kept: &Kept, lease: &Lease) -> bool {
-        let mut headers = kept.headers.clone();
-        headers.insert("content-type", HeaderValue::from_static("application/json"));
-        let body = json!({ "lease_id": lease.id, "increment": lease.first.as_secs() });
-        let renewal = Forward {
-            method: Method::POST,
-            target: "/v1/sys/leases/renew".to_owned(),
-            headers,
-            body: Bytes::from(body.to_string()),
-        };
-        let Ok(response) = self.upstream.send(&renewal).await else {
-            return true;
-        };
-        let Ok(answer) = whole(response).await else {
-            return true;
-        };
-        if !answer.status.is_success() {
-            return is_outage(&answer);
-        }
-        let renewed: Json = serde_json::from_slice(&answer.body).unwrap_or_default();
-        let time = Duration::from_secs(renewed["lease_duration"].as_u64().unwrap_or(0));
-        *lease.times.lock() = times(time);
-        // Near its longest time, the next request gets new credentials.
-        time * 2 >= lease.first
+    fn token_has_ended(&self) -> bool {
+        self.token_end.is_some_and(|end| end <= Instant::now())
     }
 }
 
 impl Kept {
     /// `None` if the answer is not a secret that can be given twice.
-    fn new(forward: &Forward, token: Key, answer: &Answer) -> Option<Self> {
+    fn new(client: Client, forward: &Forward, token: Key, answer: &Answer) -> Option<Self> {
         if answer.status != StatusCode::OK || answer.body.len() > ANSWER_BYTES_MAX {
             return None;
         }
-        let body: Json = serde_json::from_slice(&answer.body).ok()?;
-        let time = Duration::from_secs(body["lease_duration"].as_u64().unwrap_or(0));
-        let id = body["lease_id"].as_str().filter(|id| !id.is_empty());
-        let lease = id.filter(|_| time >= LEASE_MIN).map(|id| Lease {
-            id: id.to_owned(),
-            first: time,
-            times: Mutex::new(times(time)),
-        });
-        let is_kv =
-            id.is_none() && (!time.is_zero() || body["data"]["metadata"]["version"].is_u64());
-        if lease.is_none() && !is_kv {
-            return None;
-        }
+        let secret: Secret = serde_json::from_slice(&answer.body).ok()?;
+        let metadata = secret.data.as_ref().and_then(|data| data.get("metadata"));
+        let lease = match secret.lease_id.is_empty() {
+            true if path(&forward.target).starts_with(MOUNT_LOOKUP) => None,
+            true if secret.lease_duration > 0
+                || metadata.is_some_and(|it| it["version"].is_u64()) =>
+            {
+                None
+            }
+            false if secret.lease_duration >= LEASE_MIN.as_secs() => {
+                Some((secret.lease_id.clone(), client.keep_lease(&secret)))
+            }
+            _ => return None,
+        };
         Some(Self {
             answer: answer.clone(),
             token,
-            headers: identity(&forward.headers),
-            target: forward.target.clone(),
+            client,
+            path: full_path(forward),
             since: Instant::now(),
             lease,
+            checks: Mutex::new(KeptChecks::confirmed(None)),
         })
     }
 
-    /// Whether its lease is valid.
-    fn is_leased(&self) -> bool {
-        let lease = self.lease.as_ref();
-        lease.is_some_and(|lease| Instant::now() < lease.times.lock().1)
+    /// Asks the cluster whether the token and the lease are valid, unless it has just said so.
+    async fn confirm(&self, lease_id: &str) -> Result<(), ErrorKind> {
+        let (last, asked) = (*self.checks.lock(), Instant::now());
+        // The first hit learns when the token ends.
+        if last.confirmed.elapsed() < CHECK_INTERVAL
+            && last.token_end.is_some_and(|end| end > asked)
+        {
+            return Ok(());
+        }
+        let token = Json::from(
+            self.client
+                .token_auth()
+                .lookup_self()
+                .await
+                .map_err(|error| error.kind())?,
+        );
+        if !has_limited_uses(&token)
+            && let Err(error) = self.client.leases().time_left(lease_id).await
+            && error.kind() != ErrorKind::PermissionDenied
+        {
+            return Err(error.kind());
+        }
+        let ttl = token["ttl"]
+            .as_u64()
+            .filter(|_| token["expire_time"].is_string());
+        let ttl = ttl
+            .and_then(|ttl| u32::try_from(ttl).ok())
+            .unwrap_or(u32::MAX);
+        *self.checks.lock() = KeptChecks::confirmed(Some(asked + Duration::from_secs(ttl.into())));
+        Ok(())
     }
 
     fn found(&self, from: &'static str) -> Found {
@@ -372,60 +495,53 @@ impl Kept {
     }
 }
 
-/// When to renew a lease of this length, and its end.
-fn times(time: Duration) -> (Instant, Instant) {
-    let now = Instant::now();
-    (now + pause::spread(time / 2), now + time)
+/// Requests of the agent would spend them.
+fn has_limited_uses(token: &Json) -> bool {
+    token["num_uses"].as_i64().is_some_and(|uses| uses != 0)
 }
 
-/// Whether the cluster cannot answer now. A sealed cluster can, and its answer is a refusal.
 fn is_outage(answer: &Answer) -> bool {
-    let text = String::from_utf8_lossy(
-        answer
-            .body
-            .get(..answer.body.len().min(1024))
-            .unwrap_or_default(),
+    answer.kind().is_some_and(ErrorKind::is_transient)
+}
+
+fn header<'a>(forward: &'a Forward, name: &str) -> Cow<'a, str> {
+    String::from_utf8_lossy(forward.headers.get(name).map_or(&[], HeaderValue::as_bytes))
+}
+
+fn full_path(forward: &Forward) -> String {
+    let path = format!(
+        "{}/{}",
+        header(forward, "x-vault-namespace").trim_matches('/'),
+        path(&forward.target)
     );
-    let status = answer.status.as_u16();
-    matches!(status, 502 | 504) || status == 503 && !text.contains("sealed")
+    path.trim_start_matches('/').to_owned()
 }
 
-/// Token and namespace of a request.
-fn identity(headers: &HeaderMap) -> HeaderMap {
-    let mut identity = HeaderMap::new();
-    for name in ["x-vault-token", "x-vault-namespace"] {
-        if let Some(value) = headers.get(name) {
-            identity.insert(name, value.clone());
-        }
+fn hash(parts: &[&[u8]]) -> Key {
+    let mut hash = Sha256::new();
+    for part in parts {
+        hash.update((part.len() as u64).to_be_bytes());
+        hash.update(part);
     }
-    identity.insert("x-vault-request", HeaderValue::from_static("true"));
-    identity
+    hash.finalize().into()
 }
 
-/// Hashes of the whole request, and of its token and namespace.
+/// Hashes of the whole request, and of its token.
 fn keys(forward: &Forward) -> (Key, Key) {
-    let hash = |parts: &[&[u8]]| -> Key {
-        let mut hash = Sha256::new();
-        for part in parts {
-            hash.update((part.len() as u64).to_be_bytes());
-            hash.update(part);
-        }
-        hash.finalize().into()
-    };
-    let header = |name: &str| {
+    let [token, namespace] = ["x-vault-token", "x-vault-namespace"].map(|name| {
         forward
             .headers
             .get(name)
             .map_or(&b""[..], HeaderValue::as_bytes)
-    };
-    let (token, namespace) = (header("x-vault-token"), header("x-vault-namespace"));
+    });
     let request = [
+        token,
+        namespace,
         forward.method.as_str().as_bytes(),
         forward.target.as_bytes(),
         &forward.body,
     ];
-    let all = [&[token, namespace][..], &request].concat();
-    (hash(&all), hash(&[token, namespace]))
+    (hash(&request), hash(&[token]))
 }
 
 #[cfg(test)]

@@ -2,6 +2,9 @@
 
 use super::*;
 use crate::connection::Connection;
+use bytes::Bytes;
+use http::HeaderMap;
+use serde_json::json;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
@@ -20,6 +23,16 @@ async fn server() -> (String, Arc<AtomicUsize>, tokio::task::JoinHandle<()>) {
             let number = seen.fetch_add(1, Ordering::SeqCst);
             let (status, body) = if head.contains("x-vault-token: bad") {
                 ("403 Forbidden", json!({ "errors": ["permission denied"] }))
+            } else if head.contains("leases/lookup") {
+                match head.contains("x-vault-token: revoked-lease") {
+                    true => ("400 Bad Request", json!({ "errors": ["invalid lease"] })),
+                    false => ("200 OK", json!({ "data": { "ttl": 3600 } })),
+                }
+            } else if head.contains("lookup-self") && head.contains("x-vault-token: expiring") {
+                (
+                    "200 OK",
+                    json!({ "data": { "ttl": 0, "expire_time": "now" } }),
+                )
             } else if head.contains("/creds/") {
                 (
                     "200 OK",
@@ -45,13 +58,18 @@ async fn server() -> (String, Arc<AtomicUsize>, tokio::task::JoinHandle<()>) {
 fn answers(address: &str, outage_time: Duration) -> Answers {
     let connection = Connection {
         addresses: vec![address.to_owned()],
+        retries: Some(0),
         ..Connection::default()
     };
     let cache = Cache {
         bytes: 1 << 20,
         outage_time,
     };
-    Answers::new(&cache, Arc::new(Upstream::new(&connection).unwrap()))
+    Answers::new(
+        &cache,
+        Arc::new(Upstream::new(&connection).unwrap()),
+        Login::channel().1,
+    )
 }
 
 fn get(path: &str, token: &'static str) -> Forward {
@@ -157,4 +175,16 @@ fn one_time_answers_are_not_kept() {
     let mut password = get("ssh/creds/a", "a");
     password.method = Method::POST;
     assert!(!is_eligible(&password));
+}
+
+#[tokio::test]
+async fn account_is_not_given_after_its_lease_or_token_has_ended() {
+    let (address, _, _server) = server().await;
+    let answers = answers(&address, Duration::from_secs(60));
+    for token in ["revoked-lease", "revoked-lease", "expiring", "expiring"] {
+        assert_eq!(
+            answers.get(&get("db/creds/app", token)).await.unwrap().from,
+            "MISS"
+        );
+    }
 }
