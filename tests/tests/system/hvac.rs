@@ -20,3 +20,13 @@ async fn hvac_client_works_unmodified() {
         .env_remove("VAULT_NAMESPACE");
     holdfast_tests::must_succeed(command).await;
 }
+
+#[tokio::test]
+async fn python_recipe_outlives_the_agents_token() {
+    let Some(python) = client_program("HOLDFAST_PYTHON") else {
+        return;
+    };
+    let cluster = Cluster::ready_with_tls(1).await;
+    let script = cluster.save_recipe("python");
+    cluster.check_recipe(&python, &[&script]).await.unwrap();
+}
