@@ -14,6 +14,7 @@ use signal_hook::consts::SIGINT;
 use crate::args::Args;
 use crate::cargo::{self, Profile};
 use crate::child::{Progress, exec};
+use crate::install::install_for_test;
 use crate::places::Places;
 use crate::sim;
 use crate::workspace::Workspace;
@@ -30,7 +31,14 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<ExitCode> {
     let profile = Profile::from_flags(&mut args)?;
     build(places, profile)?;
     let mut harness = harness(places, profile);
-    match args.rest().as_slice() {
+    let args = args.rest();
+    let may_use_agent = |arg: &String| {
+        arg.contains("agent") || ["sweep", "doctor", "reproduce"].contains(&arg.as_str())
+    };
+    if args.iter().any(may_use_agent) {
+        add_clients(places, &mut harness);
+    }
+    match args.as_slice() {
         [] => harness.args(CI),
         args => harness.args(args),
     };
@@ -54,6 +62,18 @@ pub(crate) fn ci(places: &Places, shim: &OsStr, progress: &mut Progress) -> Resu
     let notes =
         lines.filter(|line| line.ends_with("scenarios skipped") || line.starts_with("leader lost"));
     Ok(notes.collect::<Vec<_>>().join("; "))
+}
+
+/// Installs the clients that run behind the agent. Without them, the harness reports their scenario as unsupported.
+fn add_clients(places: &Places, harness: &mut Command) {
+    let mut progress = Progress::start(places, "clients");
+    for name in ["HOLDFAST_PYTHON", "HOLDFAST_GO"] {
+        match install_for_test(places, name, &mut progress) {
+            Ok(variable) => _ = harness.envs(variable),
+            Err(error) => eprintln!("warning: cannot set {name}: {error:#}"),
+        }
+    }
+    progress.clear();
 }
 
 fn build(places: &Places, profile: Profile) -> Result<()> {
@@ -103,6 +123,7 @@ fn nightly(places: &Places, mut args: Args) -> Result<ExitCode> {
     let mut scenarios = harness(places, Profile::Optimized);
     scenarios.args(["sweep", "--budget", &format!("{minutes}m"), "--mutants"]);
     scenarios.arg(&mutants);
+    add_clients(places, &mut scenarios);
     let parts = [
         simulator(None),
         simulator(Some("--read-leases")),

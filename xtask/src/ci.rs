@@ -303,7 +303,11 @@ impl Ci {
             ensure!(is_formatted, "not formatted; run `gofmt -w {module}`");
             let mut vet = Command::new(&go);
             vet.current_dir(&directory);
-            check(progress, "go-vet", vet.args(["vet", "-mod=readonly", "."]))?;
+            check(
+                progress,
+                "go-vet",
+                vet.args(["vet", "-mod=readonly", "./..."]),
+            )?;
         }
         Ok(String::new())
     }

@@ -69,6 +69,11 @@ pub(crate) fn capabilities() -> &'static [Capability] {
 
 /// Why this machine cannot run a scenario; `None` if it can.
 pub(crate) fn missing(scenario: &Scenario) -> Option<String> {
+    if scenario.expect.agent_operations.is_some()
+        && let Err(error) = crate::agent::programs()
+    {
+        return Some(error.to_string());
+    }
     let mut needs = scenario.faults();
     needs.retain(|name| catalogue::find(name).is_some_and(needs_test));
     if scenario.cluster.disk == Disk::Image {

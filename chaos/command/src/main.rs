@@ -9,6 +9,7 @@
 //! - However a run ends, its processes, mounts and limits are removed.
 //! - Shares and tokens are never written to a file.
 
+mod agent;
 mod budget;
 mod catalogue;
 mod cluster;

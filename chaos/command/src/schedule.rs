@@ -51,6 +51,7 @@ pub(crate) struct Step {
     /// Name in the catalogue.
     pub(crate) fault: String,
     pub(crate) target: Target,
+    pub(crate) on_agent_node: bool,
     pub(crate) params: Params,
     /// Random number that selects the nodes if the target leaves a choice.
     pub(crate) pick: u64,
@@ -92,6 +93,7 @@ fn add_steps(phase: &Phase, base: u64, until: u64, rng: &mut Rng, steps: &mut Ve
             lasts: phase.lasts,
             fault: phase.fault.clone(),
             target: phase.target.clone(),
+            on_agent_node: phase.on_agent_node,
             params: phase.params.clone(),
             pick: rng.next_u64(),
         });

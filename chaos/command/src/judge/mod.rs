@@ -58,6 +58,10 @@ pub(crate) const PROCESS_CHECKERS: &[(&str, &str)] = &[
         "stability",
         "the cluster kept its leader and served during each fault",
     ),
+    (
+        "agent-*",
+        "clients behind the agent got no error, no KV write was repeated, and secrets and policies were linearizable",
+    ),
 ];
 
 /// Limits for recovery after healing. They are generous because real machines are shared.
@@ -95,6 +99,9 @@ pub(crate) fn judge(
         verdicts.push(service::lease_waits(history, lease));
     }
     verdicts.extend(deadlines::check(history, &scenario.expect));
+    if let Some(minimum) = scenario.expect.agent_operations {
+        verdicts.extend(crate::agent::judge(&facts.agent_calls, minimum));
+    }
     if scenario.expect.stable {
         verdicts.push(service::stability(history));
     }

@@ -11,6 +11,7 @@ mod total_loss;
 pub(crate) use plan::{Changes, RunPlan};
 pub(crate) use testbed::Testbed;
 
+use crate::agent::{self, AgentLoad};
 use crate::evidence::Evidence;
 use crate::judge::judge;
 use crate::report;
@@ -84,6 +85,8 @@ pub(crate) struct Facts {
     pub(crate) without_read_lease: Option<String>,
     /// Responses that contradict the API documentation.
     pub(crate) unexpected: UnexpectedResponses,
+    /// The calls of the clients behind the agent.
+    pub(crate) agent_calls: Vec<agent::Call>,
     /// If the run ended with the loss of all nodes.
     pub(crate) before_loss: Option<AcknowledgedWrites>,
 }
@@ -174,6 +177,10 @@ async fn run_in(
         skipped: facts.skipped,
     };
     report::write(&run, plan, &options.out)?;
+    if !facts.agent_calls.is_empty() {
+        let calls = agent::history(&facts.agent_calls).to_ndjson();
+        std::fs::write(options.out.join("agent-history.ndjson"), calls)?;
+    }
     if run.ruling() != Ruling::Ok {
         report::keep_logs(&run, &testbed, &options.out)?;
     }
@@ -198,11 +205,16 @@ async fn work(
     let target = testbed.cluster.target();
     let sampler = Sampler::start(&target, &recorder, &testbed.cluster.start_counts, SAMPLE)?;
     let mut workload = Workload::start(target, scenario.workload.clone(), recorder.clone()).await?;
+    let agent = match scenario.expect.agent_operations {
+        Some(_) => Some(AgentLoad::start(&testbed.cluster.servers, &recorder, plan.seed).await?),
+        None => None,
+    };
     let mut timeline = Timeline {
         scenario,
         testbed,
         recorder: &recorder,
         sampler: &sampler,
+        agent: agent.as_ref(),
         progress,
         stop: stop.clone(),
         active: Vec::new(),
@@ -225,6 +237,9 @@ async fn work(
         _asked = stop.wait_for(|stop| *stop) => bail!("interrupted"),
     };
     facts.not_caught_up = catch_up::wait_for_all(&sampler, &facts.lost).await;
+    if let Some(agent) = agent {
+        facts.agent_calls = agent.finish().await?;
+    }
     let granted = testbed.cluster.wait_for_read_leases(&facts.lost).await;
     facts.without_read_lease = granted.err().map(|error| format!("{error:#}"));
     facts.unexpected = finished.stats().unexpected;
@@ -274,5 +289,8 @@ async fn inject_faults(
     let healed_ns = timeline.recorder.now_ns();
     timeline.run(scenario.calm.0, Vec::new()).await?;
     timeline.wait_for_throughput(healed_ns).await?;
+    if let Some(agent) = timeline.agent {
+        agent.stop();
+    }
     Ok(healed_ns)
 }

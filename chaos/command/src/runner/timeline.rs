@@ -3,6 +3,7 @@
 use super::Facts;
 use super::faults::{Active, Healed};
 use super::testbed::Testbed;
+use crate::agent::AgentLoad;
 use crate::budget;
 use crate::catalogue::{self, Cost};
 use crate::judge;
@@ -39,6 +40,7 @@ pub(crate) struct Timeline<'a> {
     pub(super) testbed: &'a mut Testbed,
     pub(super) recorder: &'a Recorder,
     pub(super) sampler: &'a Sampler,
+    pub(super) agent: Option<&'a AgentLoad>,
     pub(super) progress: &'a Progress,
     /// Becomes true when the user interrupts the run.
     pub(super) stop: watch::Receiver<bool>,
@@ -115,6 +117,10 @@ impl Timeline<'_> {
             Target::HolderRegion => self.testbed.cluster.lease_holders().await,
             _ => BTreeSet::new(),
         };
+        let target = match self.agent.filter(|_| step.on_agent_node) {
+            Some(agent) => agent.node().await.map(|id| Target::Nodes(vec![id])),
+            None => Some(step.target.clone()),
+        };
         let down = self.restart_at.keys().copied();
         let view = ClusterView {
             nodes: self.testbed.cluster.ids(),
@@ -133,7 +139,7 @@ impl Timeline<'_> {
                 .chain(self.facts.damaged.clone())
                 .collect(),
         };
-        let chosen = view.choose(&step.target, self.scenario.minority(), step.pick);
+        let chosen = target.and_then(|it| view.choose(&it, self.scenario.minority(), step.pick));
         let breaks = chosen
             .as_ref()
             .map(|nodes| budget::breaks(&view, fault.cost, nodes));
@@ -148,6 +154,7 @@ impl Timeline<'_> {
                 return Ok(true);
             }
             (Some(_), _) => "it would have broken more nodes than the budget allows".to_owned(),
+            (None, _) if step.on_agent_node => "the agent used no healthy node in time".to_owned(),
             (None, _) => format!("no node matched the target {:?} in time", step.target),
         };
         let is_late = Instant::now() > due + WAIT_MAX;

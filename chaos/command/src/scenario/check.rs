@@ -47,6 +47,10 @@ impl Scenario {
             !self.expect.one_lease_wait || (has_leases && self.workload.mix.issue > 0 && !self.ci),
             "expect.one_lease_wait: needs cluster.read_lease_holders, workload.mix.issue above 0, and ci = false"
         );
+        ensure!(
+            self.expect.agent_operations.is_none() || self.cluster.tls,
+            "expect.agent_operations: needs cluster.tls"
+        );
         for fault in self.expect.installed.keys() {
             let is_used = self.faults().contains(&fault.as_str());
             ensure!(
@@ -70,6 +74,11 @@ impl Scenario {
         ensure!(
             !fault.image || self.cluster.disk == Disk::Image,
             "fault: `{name}` needs disk = \"image\" in [cluster]"
+        );
+        let has_agent = self.expect.agent_operations.is_some();
+        ensure!(
+            !phase.on_agent_node || (has_agent && phase.target == Target::default()),
+            "on_agent_node: needs expect.agent_operations and no `target`"
         );
         let is_repeated = phase.repeat.is_none() || phase.every.is_some();
         ensure!(is_repeated, "repeat: needs `every`");

@@ -39,7 +39,7 @@ shipped! {
     "rolled-back-disk" "rolled-back-leader" "wiped-disk" "wiped-leader" "wiped-in-restart"
     "lying-fsync-control" "clock-jump" "clock-drift" "seal-unseal-storm" "token-storm"
     "hung-disk-home" "slow-disk-all" "slow-disk-election" "dead-address" "demote-after-kill"
-    "partition-heal" "clock-ahead-restart" "total-loss"
+    "partition-heal" "clock-ahead-restart" "total-loss" "agent-failover"
 }
 
 /// A scenario.
@@ -218,6 +218,9 @@ pub(crate) struct Phase {
     pub(crate) fault: String,
     #[serde(default)]
     pub(crate) target: Target,
+    /// The fault hits the node that the agent uses, instead of `target`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) on_agent_node: bool,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) params: Params,
     /// Interval of repetition.
@@ -253,6 +256,9 @@ pub(crate) struct Budget {
 pub(crate) struct Expect {
     /// Successful operations.
     pub(crate) operations: u64,
+    /// hvac and Vault's Go client run behind an agent. Each must complete each kind of operation this many times.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) agent_operations: Option<u64>,
     pub(crate) leader_changes: u64,
     /// Acknowledged seals.
     pub(crate) seals: u64,
@@ -304,7 +310,11 @@ impl Expect {
         ] {
             share(number);
         }
-        for times in self.installed.values_mut() {
+        for times in self
+            .installed
+            .values_mut()
+            .chain(&mut self.agent_operations)
+        {
             share(times);
             *times = (*times).max(1);
         }

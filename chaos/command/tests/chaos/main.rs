@@ -1,4 +1,5 @@
 //! Tests that run `holdfast-chaos` against real servers.
 
+mod agent;
 mod broken_server;
 mod gameday;
