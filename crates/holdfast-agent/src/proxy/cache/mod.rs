@@ -457,7 +457,7 @@ impl Kept {
     /// Asks the cluster whether the token and the lease are valid, unless it has just said so.
     async fn confirm(&self, lease_id: &str) -> Result<(), ErrorKind> {
         let (last, asked) = (*self.checks.lock(), Instant::now());
-        // The first hit learns when the token ends.
+        // The first hit learns when the token expires.
         if last.confirmed.elapsed() < CHECK_INTERVAL
             && last.token_end.is_some_and(|end| end > asked)
         {
