@@ -353,11 +353,7 @@ impl Ci {
     }
 
     fn doctests(&mut self, progress: &mut Progress) -> Result<String> {
-        check(
-            progress,
-            "sdk-package",
-            &mut crate::sdk::package(&self.places),
-        )?;
+        crate::sdk::check_package(&self.places, progress)?;
         crate::sdk::check_example_features(&self.places, progress)?;
         self.cargo(progress, "doctests", "test --locked --workspace --doc")
     }

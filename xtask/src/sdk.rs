@@ -86,12 +86,21 @@ pub(crate) fn check_example_features(places: &Places, progress: &mut Progress) -
     Ok(())
 }
 
-/// Packages the crate, and builds it from that package.
-pub(crate) fn package(places: &Places) -> Command {
-    let mut command = outside(places, &places.cache);
-    command.args(["package", "--locked", "--allow-dirty", "--manifest-path"]);
-    command.arg(places.root.join("crates/holdfast-client/Cargo.toml"));
-    command
+/// Checks the files of the crate's package, and builds the crate from it.
+pub(crate) fn check_package(places: &Places, progress: &mut Progress) -> Result<()> {
+    let sdk = places.root.join("crates/holdfast-client");
+    let mut package = |flag: Option<&str>| {
+        let mut command = outside(places, &places.cache);
+        command.args(["package", "--locked", "--allow-dirty", "--manifest-path"]);
+        command.arg(sdk.join("Cargo.toml")).args(flag);
+        progress.output("sdk-package", cargo::LIMIT, &mut command)
+    };
+    ensure!(
+        package(Some("--list"))?.lines().any(|it| it == "LICENSE")
+            && fs::read(sdk.join("LICENSE"))? == fs::read(places.root.join("LICENSE"))?,
+        "the SDK's package lacks the repository's LICENSE; copy it to crates/holdfast-client"
+    );
+    package(None).map(drop)
 }
 
 fn outside(places: &Places, directory: &Path) -> Command {
