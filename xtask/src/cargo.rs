@@ -125,6 +125,13 @@ pub(crate) fn ready(places: &Places, need: Need) -> Result<Command> {
     Ok(command)
 }
 
+/// `cargo xtask rocksdb`.
+pub(crate) fn print_rocksdb(places: &Places) -> Result<()> {
+    ready(places, Need::Optimised)?;
+    println!("{}", rocksdb::ensure(places, Need::Optimised)?.display());
+    Ok(())
+}
+
 /// Runs `cargo build` with these arguments, separated by spaces.
 pub(crate) fn build(places: &Places, title: &str, args: &str, profile: Profile) -> Result<()> {
     let (need, limit) = match profile {

@@ -11,7 +11,7 @@ use std::process::{Command, ExitCode, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
 use crate::places::Places;
 
@@ -225,6 +225,21 @@ impl Outcome {
         print_end(&self.output);
         bail!("{}", self.status)
     }
+}
+
+/// Runs a brief program that must succeed, without a log or a time limit. Returns its standard output.
+pub(crate) fn capture(command: &mut Command) -> Result<String> {
+    let program = command.get_program().to_string_lossy().into_owned();
+    let output = command
+        .output()
+        .with_context(|| format!("cannot run {program}"))?;
+    let (status, errors) = (output.status, String::from_utf8_lossy(&output.stderr));
+    ensure!(
+        status.success(),
+        "{program}: {status}\n{}",
+        errors.trim_end()
+    );
+    Ok(String::from_utf8(output.stdout)?)
 }
 
 /// Prints the last lines of a failed program's output.

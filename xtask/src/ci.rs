@@ -6,7 +6,7 @@ use std::panic::resume_unwind;
 use std::path::PathBuf;
 use std::process::Command;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
 
@@ -17,7 +17,7 @@ use crate::install::install;
 use crate::places::Places;
 use crate::rocksdb::Need;
 use crate::suite::{Count, Suite};
-use crate::{cargo, chaos, dist, sim, tidy};
+use crate::{cargo, chaos, deny, dist, sim, tidy};
 
 /// A name, a description, and a function that returns a note for the summary.
 type Step = (
@@ -79,9 +79,6 @@ const GO_MODULES: [&str; 2] = ["tests/clients/go", "tests/plugins/database"];
 
 /// No later step can run without these.
 const PREREQUISITES: [&str; 2] = ["setup", "rocksdb"];
-
-/// Fetching the advisory database takes seconds. If it is unreachable, the attempt does not end by itself.
-const ADVISORIES_LIMIT: Duration = Duration::from_mins(1);
 
 struct Ci {
     places: Places,
@@ -331,7 +328,7 @@ impl Ci {
     }
 
     fn deny(&mut self, progress: &mut Progress) -> Result<String> {
-        let mut command = deny(&self.places, progress)?;
+        let mut command = deny::command(&self.places, progress)?;
         check(
             progress,
             "deny",
@@ -413,20 +410,6 @@ impl Ci {
         let shim = self.suite()?.shim()?.clone();
         chaos::ci(&self.places, &shim, progress)
     }
-}
-
-fn deny(places: &Places, progress: &mut Progress) -> Result<Command> {
-    let mut command = Command::new(install(places, "cargo-deny", progress)?);
-    command.current_dir(&places.root);
-    command.args(["--locked", "check", "--hide-inclusion-graph"]);
-    Ok(command)
-}
-
-/// `cargo xtask advisories`. It is not a step, because a new advisory would fail a commit that has passed.
-pub(crate) fn advisories(places: &Places) -> Result<()> {
-    let mut progress = Progress::start(places, "advisories");
-    let mut command = deny(places, &mut progress)?;
-    progress.finish("advisories", ADVISORIES_LIMIT, command.arg("advisories"))
 }
 
 #[cfg(test)]

@@ -13,7 +13,9 @@ mod chaos;
 mod checkout;
 mod child;
 mod ci;
+mod deny;
 mod dist;
+mod git;
 mod install;
 mod laptops;
 mod places;
@@ -61,16 +63,11 @@ fn run(command: &str, mut args: Args) -> Result<ExitCode> {
         }
         "dist" => dist::run(places, args)?,
         "windows" => args.finish().and_then(|()| laptops::test_windows(places))?,
-        "rocksdb" => {
-            args.finish()?;
-            cargo::ready(places, rocksdb::Need::Optimised)?;
-            let library = rocksdb::ensure(places, rocksdb::Need::Optimised)?;
-            println!("{}", library.display());
-        }
+        "rocksdb" => args.finish().and_then(|()| cargo::print_rocksdb(places))?,
         "reference" => args
             .finish()
             .and_then(|()| suite::update_reference(places))?,
-        "advisories" => args.finish().and_then(|()| ci::advisories(places))?,
+        "advisories" => deny::advisories(places, args)?,
         "test" | "unit" => suite::run(places, args)?,
         "system" => suite::run(places, args.after_word("system"))?,
         "ci" => ci::run(places, args)?,

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::args::Args;
 use crate::cargo::{self, Profile};
-use crate::child::{Progress, exec};
+use crate::child::{Progress, capture, exec};
 use crate::places::Places;
 use crate::{checkout, sources};
 
@@ -112,7 +112,7 @@ pub(crate) fn add_mutants(places: &Places) -> Result<Places> {
     cp.args(["-a", "--parents", "--target-directory"])
         .arg(&copy);
     let files = sources::list(&places.root)?;
-    output(cp.args(&files).current_dir(&places.root))?;
+    capture(cp.args(&files).current_dir(&places.root))?;
     // A build script can depend on a directory.
     let directories: BTreeSet<&Path> = files.iter().flat_map(|it| it.ancestors().skip(1)).collect();
     for directory in directories {
@@ -123,7 +123,7 @@ pub(crate) fn add_mutants(places: &Places) -> Result<Places> {
     apply.args(["apply", "--apply", "--reject", "--numstat", MUTANTS]);
     // The cache can be in a repository. Git must not take the copy for a part of it.
     apply.env("GIT_CEILING_DIRECTORIES", &places.checkout.home);
-    let patched = output(apply.current_dir(&copy)).map_err(|why| {
+    let patched = capture(apply.current_dir(&copy)).map_err(|why| {
         let (why, copy) = (why.to_string(), copy.display());
         let errors = why.lines().filter_map(|line| line.strip_prefix("error: "));
         let errors: Vec<&str> = errors.filter(|error| error.contains("patch")).collect();
@@ -145,14 +145,6 @@ pub(crate) fn add_mutants(places: &Places) -> Result<Places> {
         target: places.target.join("mutants"),
         ..places.clone()
     })
-}
-
-/// Runs a command and returns its output.
-fn output(command: &mut Command) -> Result<String> {
-    let output = command.output()?;
-    let errors = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{errors}");
-    Ok(String::from_utf8(output.stdout)?)
 }
 
 /// The CI step `sim`: runs seeds and checks determinism. Returns a note for the table.
