@@ -55,6 +55,17 @@ conda() {
   echo "$home/bin"
 }
 
+# Compiles the program of a crate, by name and version.
+crate() {
+  home=$HOLDFAST_CACHE/tools/$1-$2
+  if [ ! -e "$home/bin/$1" ]; then
+    # Without debug information, this takes half the time.
+    CARGO_PROFILE_DEV_DEBUG=false cargo install --locked --debug --version "$2" \
+      --root "$home" --target-dir "$home/build" "$1"
+    rm -r "$home/build"
+  fi
+}
+
 # Versions are pinned, so that a new release cannot break CI.
 what=$1
 set --
@@ -74,16 +85,13 @@ components | clippy)
   { cargo fmt --version && cargo clippy --version; } || rustup component add rustfmt clippy
   ;;
 cargo-deny)
-  home=$HOLDFAST_CACHE/tools/cargo-deny-0.19.0
-  if command -v micromamba >/dev/null; then
-    conda cargo-deny=0.19.0
-  elif [ ! -e "$home/bin/cargo-deny" ]; then
-    # Without debug information, this takes half the time.
-    CARGO_PROFILE_DEV_DEBUG=false cargo install --locked --debug --version 0.19.0 \
-      --root "$home" --target-dir "$home/build" cargo-deny
-    rm -r "$home/build"
-  fi
+  if command -v micromamba >/dev/null; then conda cargo-deny=0.19.0; else crate cargo-deny 0.19.0; fi
   echo "$home/bin/cargo-deny"
+  ;;
+cargo-semver-checks)
+  # It must support the rustdoc JSON of the workspace's `rust-version`.
+  crate cargo-semver-checks 0.51.0
+  echo "$home/bin/cargo-semver-checks"
   ;;
 shellcheck)
   command -v shellcheck >/dev/null || packages shellcheck
@@ -245,7 +253,7 @@ wine)
   ;;
 release)
   # The release that the test of rolling upgrades starts from, built from this clone's history.
-  commit=9d1b5dac
+  commit=$(cat "$(dirname "$0")/last-release")
   home=$HOLDFAST_CACHE/releases/$commit
   if [ ! -e "$home/holdfast" ]; then
     root=$(dirname "$0")/..

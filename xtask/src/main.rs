@@ -68,6 +68,7 @@ fn run(command: &str, mut args: Args) -> Result<ExitCode> {
             .finish()
             .and_then(|()| suite::update_reference(places))?,
         "advisories" => deny::advisories(places, args)?,
+        "semver" => args.finish().and_then(|()| sdk::semver(places))?,
         "test" | "unit" => suite::run(places, args)?,
         "system" => suite::run(places, args.after_word("system"))?,
         "ci" => ci::run(places, args)?,

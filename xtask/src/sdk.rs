@@ -4,10 +4,12 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 
 use crate::cargo;
 use crate::child::Progress;
+use crate::git::git;
+use crate::install::install;
 use crate::places::Places;
 
 /// Names the built application for tests.
@@ -101,6 +103,34 @@ pub(crate) fn check_package(places: &Places, progress: &mut Progress) -> Result<
         "the SDK's package lacks the repository's LICENSE; copy it to crates/holdfast-client"
     );
     package(None).map(drop)
+}
+
+/// `cargo xtask semver`: checks that the SDK still has the API of the last release.
+pub(crate) fn semver(places: &Places) -> Result<()> {
+    let baseline = include_str!("../last-release").trim();
+    Progress::step(places, "semver", |progress| {
+        git(&places.root, &["cat-file", "-e", baseline])
+            .context("this clone lacks the last release; run `git fetch --unshallow`")?;
+        let mut command = Command::new(install(places, "cargo-semver-checks", progress)?);
+        command
+            .args(["semver-checks", "--package", "holdfast-client"])
+            .args([
+                "--all-features",
+                "--color=never",
+                "--baseline-rev",
+                baseline,
+            ])
+            // Otherwise, a step such as 0.3 to 0.4 counts as major, and every check is skipped.
+            .args(["--release-type", "minor"])
+            .current_dir(&places.root)
+            .env("CARGO_TARGET_DIR", &places.target)
+            // Both versions share their compiled dependencies.
+            .env("CARGO_BUILD_BUILD_DIR", places.target.join("semver-build"));
+        progress
+            .run("semver", cargo::LIMIT, &mut command)?
+            .require_success()?;
+        Ok(format!("compatible with {baseline}"))
+    })
 }
 
 fn outside(places: &Places, directory: &Path) -> Command {
