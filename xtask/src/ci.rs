@@ -2,6 +2,7 @@
 //!
 //! Invariants: CI runs the same code as a developer. Each step can run alone. No result depends on the date.
 
+use std::fs;
 use std::panic::resume_unwind;
 use std::path::PathBuf;
 use std::process::Command;
@@ -27,11 +28,12 @@ type Step = (
 );
 
 /// Steps run in this order: fast ones first.
-const STEPS: [Step; 21] = [
+const STEPS: [Step; 22] = [
     ("setup", "install missing build requirements", Ci::setup),
     ("fmt", "check the formatting", Ci::fmt),
     ("tidy", "check the repository's conventions", Ci::tidy),
     ("shell", "run shellcheck on scripts", Ci::shell),
+    ("actions", "check the GitHub workflows", Ci::actions),
     ("go", "run gofmt and go vet on the Go modules", Ci::go),
     ("python", "run ruff on the Python clients", Ci::python),
     ("js", "lint, type-check and test JavaScript", Ci::js),
@@ -253,6 +255,19 @@ impl Ci {
         let mut command = Command::new(install(&self.places, "shellcheck", progress)?);
         command.current_dir(&self.places.root).args(SCRIPTS);
         check(progress, "shell", &mut command)
+    }
+
+    fn actions(&mut self, progress: &mut Progress) -> Result<String> {
+        const WORKFLOW: &str = ".github/workflows/ci.yml";
+        const IMAGE: &str = concat!("image: rust:", env!("CARGO_PKG_RUST_VERSION"));
+        let workflow = fs::read_to_string(self.places.root.join(WORKFLOW)).context(WORKFLOW)?;
+        ensure!(
+            workflow.contains(IMAGE),
+            "{WORKFLOW} does not use the workspace's `rust-version`; set `{IMAGE}`"
+        );
+        let programs = install(&self.places, "kubernetes", progress)?;
+        let mut command = Command::new(format!("{programs}/actionlint"));
+        check(progress, "actions", command.current_dir(&self.places.root))
     }
 
     fn python(&mut self, progress: &mut Progress) -> Result<String> {
