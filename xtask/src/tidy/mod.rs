@@ -6,6 +6,7 @@ mod graph;
 mod imports;
 mod output_files;
 mod test_targets;
+pub(crate) mod version;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -86,6 +87,12 @@ pub(crate) fn run(places: &Places) -> Result<String> {
     errors.extend(test_targets::check(&files));
     errors.extend(failing_tests::check(&files));
     errors.extend(files.iter().flat_map(|(path, text)| check(path, text)));
+    // A source archive has no history.
+    if places.root.join(".git").exists()
+        && let Err(error) = version::check(&places.root, env!("CARGO_PKG_VERSION"))
+    {
+        errors.push(format!("{error:#}"));
+    }
     errors.iter().for_each(|error| eprintln!("  {error}"));
     ensure!(errors.is_empty(), "{} errors", errors.len());
     Ok(format!("{} files", files.len()))
