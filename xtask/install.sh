@@ -165,6 +165,7 @@ servers | /*)
 /usr/bin/pkill procps
 /usr/bin/promtool prometheus
 /usr/bin/ssh openssh-client
+/usr/bin/ssh-keygen openssh-client
 END
   [ $# -eq 0 ] || packages "$@"
   ;;

@@ -19,6 +19,7 @@ mod git;
 mod install;
 mod laptops;
 mod places;
+mod release;
 mod rocksdb;
 mod sdk;
 mod sim;
@@ -62,6 +63,7 @@ fn run(command: &str, mut args: Args) -> Result<ExitCode> {
             println!("{}", up::build(places, profile)?.display());
         }
         "dist" => dist::run(places, args)?,
+        "release" => release::run(places, args)?,
         "windows" => args.finish().and_then(|()| laptops::test_windows(places))?,
         "rocksdb" => args.finish().and_then(|()| cargo::print_rocksdb(places))?,
         "reference" => args

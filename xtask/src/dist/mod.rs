@@ -5,7 +5,7 @@
 mod deb;
 mod dependencies;
 mod image;
-mod verify;
+pub(crate) mod verify;
 
 use std::env;
 use std::fs::{self, Permissions};
@@ -26,8 +26,8 @@ use dependencies::Dependencies;
 
 /// Time limit for each program. Compressing the binary takes longest.
 const LIMIT: Duration = Duration::from_mins(10);
-const VERSION: &str = env!("CARGO_PKG_VERSION");
-const CHECKSUMS: &str = "SHA256SUMS";
+pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
+pub(crate) const CHECKSUMS: &str = "SHA256SUMS";
 /// The unit, below `/usr` or `/usr/local`.
 const UNIT: &str = "lib/systemd/system/holdfast.service";
 const COMPLETIONS: [(&str, &str); 3] = [
@@ -152,7 +152,7 @@ pub(crate) fn ci(places: &Places, binary: &Path, progress: &mut Progress) -> Res
     Ok(note.to_owned())
 }
 
-fn is_root() -> bool {
+pub(crate) fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
@@ -306,14 +306,14 @@ impl Dist<'_> {
     }
 }
 
-fn read(file: &Path) -> Result<String> {
+pub(crate) fn read(file: &Path) -> Result<String> {
     let bytes = fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
     // Some licenses are in Latin-1.
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// Writes a file, and creates its directory.
-fn write(file: &Path, text: &str) -> Result<()> {
+pub(crate) fn write(file: &Path, text: &str) -> Result<()> {
     let folder = file.parent().map_or(Ok(()), fs::create_dir_all);
     let written = folder.and_then(|()| fs::write(file, text));
     written.with_context(|| format!("cannot write {}", file.display()))

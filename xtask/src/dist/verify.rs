@@ -36,7 +36,7 @@ const POLL: Duration = Duration::from_millis(200);
 const RESTARTS: [&str; 2] = ["Restart=always", "StartLimitIntervalSec=0"];
 
 /// Tries all artifacts in the directory `out`.
-pub(super) fn all(places: &Places, progress: &mut Progress, out: &Path) -> Result<()> {
+pub(crate) fn all(places: &Places, progress: &mut Progress, out: &Path) -> Result<()> {
     install(places, "verification", progress)?;
     let mut sums = Command::new("sha256sum");
     sums.args(["--check", "--strict", CHECKSUMS]);

@@ -20,8 +20,8 @@ use crate::{sim, sources};
 /// What the root of the repository can contain.
 const ROOT: &str = "\
     .cargo .ci .gitattributes .github .gitignore ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md Cargo.lock Cargo.toml \
-    LICENSE README.md SECURITY.md benches chaos clippy.toml cluster-config crates deny.toml docs fuzz packaging proto \
-    rustfmt.toml tests xtask";
+    LICENSE README.md RELEASING.md SECURITY.md benches changelog chaos clippy.toml cluster-config crates deny.toml docs \
+    fuzz packaging proto rustfmt.toml tests xtask";
 /// Most lines of a file, without inline tests.
 const LINES_MAX: usize = 800;
 const LIB_LINES_MAX: usize = 100;
