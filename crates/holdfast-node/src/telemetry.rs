@@ -10,6 +10,8 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, fmt, reload};
 
+type BoxedLayer = Box<dyn Layer<Registry> + Send + Sync>;
+
 /// Replaces the filter of the process's log.
 static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
 static LEVELS: Mutex<Levels> = Mutex::new(Levels::all(tracing::Level::INFO));
@@ -97,7 +99,7 @@ const fn severity(level: Level) -> tracing::Level {
 }
 
 /// The layer that writes log messages.
-fn lines(section: &LogSection) -> Box<dyn Layer<Registry> + Send + Sync> {
+fn lines(section: &LogSection) -> BoxedLayer {
     let (filter, handle) = reload::Layer::new(Levels::all(severity(section.level)).filter());
     if FILTER.set(handle).is_ok() {
         set_log_level(section.level);
@@ -112,20 +114,27 @@ fn lines(section: &LogSection) -> Box<dyn Layer<Registry> + Send + Sync> {
     }
 }
 
+/// One list of layers, each with a filter. With `and_then`, the maximum level would be that of the monitors, which is off. An
+/// `Option` as a layer has no filter, so spans would be created that nothing records.
+pub(crate) fn subscriber(
+    mut layers: Vec<BoxedLayer>,
+    traces: Option<BoxedLayer>,
+) -> impl tracing::Subscriber {
+    layers.extend(traces);
+    Registry::default().with(layers)
+}
+
 /// Starts logging and, if configured, traces. Must be called on the node's runtime. Does nothing if a subscriber is already set.
 pub fn start_telemetry(config: &Config) {
     let section = &config.telemetry;
     let endpoint = section.otlp_endpoint.as_deref();
     let traces = endpoint.map(|endpoint| traces::layer(section, endpoint, config.node.id));
     let (traces, failure) = match traces.transpose() {
-        Ok(layer) => (layer, None),
+        Ok(layer) => (layer.map(Layer::boxed), None),
         Err(error) => (None, Some(error)),
     };
-    // Not `and_then`, whose maximum level is that of the second layer alone, which is off.
-    let subscriber = tracing_subscriber::registry()
-        .with(vec![lines(&config.log), monitor::layer().boxed()])
-        .with(traces);
-    let _already_set = subscriber.try_init();
+    let _already_set =
+        subscriber(vec![lines(&config.log), monitor::layer().boxed()], traces).try_init();
     if let Some(error) = failure {
         tracing::error!(%error, "trace exporter failed to start");
     }

@@ -125,9 +125,11 @@ where
         .with_tracked_inactivity(false)
         .with_target(false)
         .with_level(false);
-    Ok(layer.with_filter(filter_fn(|metadata| {
-        metadata.is_span() && metadata.target() == "trace"
-    })))
+    Ok(layer.with_filter(filter_fn(is_traced)))
+}
+
+fn is_traced(metadata: &tracing::Metadata<'_>) -> bool {
+    metadata.is_span() && metadata.target() == "trace"
 }
 
 /// The current span as in the header `traceparent`, also if it is not recorded: then the leader does not record its part either.
@@ -176,12 +178,17 @@ fn set_parent(span: &Span, traceparent: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::telemetry::subscriber;
     use opentelemetry::trace::{SpanId, TraceId};
     use opentelemetry_sdk::error::OTelSdkResult;
     use opentelemetry_sdk::trace::SpanData;
     use parking_lot::Mutex;
     use std::sync::Arc;
-    use tracing_subscriber::layer::SubscriberExt;
+
+    fn log() -> Box<dyn Layer<tracing_subscriber::Registry> + Send + Sync> {
+        let filter = crate::telemetry::Levels::all(tracing::Level::INFO).filter();
+        tracing_subscriber::fmt::layer().with_filter(filter).boxed()
+    }
 
     #[derive(Clone, Debug, Default)]
     struct Kept(Arc<Mutex<Vec<SpanData>>>);
@@ -200,15 +207,21 @@ mod tests {
         let provider = provider.build();
         let layer = tracing_opentelemetry::layer().with_tracer(provider.tracer("test"));
         let client = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
-        tracing::subscriber::with_default(tracing_subscriber::registry().with(layer), || {
-            let request = tracing::info_span!(target: "trace", "request");
-            set_parent(&request, client);
-            let sent = request.in_scope(current);
-            let replicate = tracing::info_span!(target: "trace", "replicate");
-            set_parent(&replicate, &sent);
-            set_parent(&replicate, "nonsense");
-            drop((replicate, request));
-        });
+        tracing::subscriber::with_default(
+            subscriber(
+                vec![log()],
+                Some(layer.with_filter(filter_fn(is_traced)).boxed()),
+            ),
+            || {
+                let request = tracing::info_span!(target: "trace", "request");
+                set_parent(&request, client);
+                let sent = request.in_scope(current);
+                let replicate = tracing::info_span!(target: "trace", "replicate");
+                set_parent(&replicate, &sent);
+                set_parent(&replicate, "nonsense");
+                drop((replicate, request));
+            },
+        );
         let spans = exporter.0.lock();
         let trace = TraceId::from_hex("0af7651916cd43dd8448eb211c80319c").unwrap();
         assert!(
