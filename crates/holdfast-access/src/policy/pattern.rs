@@ -182,7 +182,8 @@ impl Pattern {
     /// Whether the pattern matches a path.
     #[must_use]
     pub fn matches(&self, path: &str) -> bool {
-        self.matches_with(&self.body, path)
+        // Most rules are for other paths, and splitting them into segments is slow.
+        path.starts_with(self.start()) && self.matches_with(&self.body, path)
     }
 
     /// Whether the pattern matches a path, with its body in another case.
