@@ -8,7 +8,7 @@ use crate::ring_key::{
 };
 use hkdf::Hkdf;
 use hmac::{Hmac, KeyInit, Mac};
-use holdfast_memory::SecretKey;
+use holdfast_memory::{SecretBox, SecretKey};
 use holdfast_types::{NamespaceId, Suite};
 use rand_core::CryptoRng;
 use sha2::Sha256;
@@ -24,6 +24,8 @@ const TERMS_MAX: usize = 4096;
 /// The key ring of a cluster.
 pub struct Keyring {
     parts: Parts,
+    /// Keyed once, which halves the hashing of every request's token.
+    token_mac: SecretBox<Hmac<Sha256>>,
     /// Cached record keys, at most one per term and namespace.
     derived: RwLock<BTreeMap<(u32, NamespaceId), Arc<SecretKey>>>,
 }
@@ -78,8 +80,11 @@ impl Keyring {
         })
     }
 
-    const fn of(parts: Parts) -> Self {
+    fn of(parts: Parts) -> Self {
+        let newest = parts.token.last().expect("a ring has a token key");
+        let token_mac = Hmac::new_from_slice(newest.key.expose()).expect("HMAC takes any key");
         Self {
+            token_mac: SecretBox::new(token_mac),
             parts,
             derived: RwLock::new(BTreeMap::new()),
         }
@@ -204,9 +209,7 @@ impl Keyring {
     /// HMAC-SHA-256 of the concatenated prefix and parts, with the newest token key.
     #[must_use]
     pub fn token_hmac(&self, prefix: &[&[u8]], parts: &[&[u8]]) -> [u8; 32] {
-        let newest = self.parts.token.last().expect("a ring has a token key");
-        let mut mac =
-            Hmac::<Sha256>::new_from_slice(newest.key.expose()).expect("HMAC takes any key");
+        let mut mac = self.token_mac.expose().clone();
         for part in prefix.iter().chain(parts) {
             mac.update(part);
         }
