@@ -3,6 +3,7 @@
 //! Each line is a JSON object whose last members are `seq`, which counts lines, and `prev`, the hash of the previous
 //! line. Parsers of Vault's format ignore both. Checkpoints are lines signed with the node's audit key.
 
+use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -10,7 +11,6 @@ use holdfast_barrier::Stored;
 use holdfast_types::Date;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
-use sha2::{Digest, Sha256};
 
 /// `prev` of the first line.
 const START: &str = "0000000000000000000000000000000000000000000000000000000000000000";
@@ -61,7 +61,10 @@ impl Link {
 }
 
 pub(crate) fn hash(line: &[u8]) -> String {
-    hex::encode(Sha256::digest(line))
+    // Without SHA instructions in the processor, the crate `sha2` has no vector code.
+    let mut digits = vec![0; START.len()];
+    hex::encode_to_slice(digest(&SHA256, line), &mut digits).expect("two digits for each byte");
+    String::from_utf8(digits).expect("digits are ASCII")
 }
 
 /// The last checkpoint of a device on one node, as the cluster stores it.
