@@ -178,12 +178,24 @@ impl ArchiveCatalog {
             .map(|span| &span.from)
             .filter(|from| from.timeline == end.timeline);
         let began = own.fold(&last.from, Ord::min);
+        // After wrong clocks, a lost cluster can have a later cluster time than its successor, so dates count too. The choice
+        // is then the other cluster's last state, and not an earlier one that has the wrong date.
+        let later_dated: BTreeSet<_> = self
+            .spans
+            .iter()
+            .filter(|span| span.until.date() > end.date())
+            .map(|span| &span.folder)
+            .collect();
+        let ends: BTreeMap<_, _> = self
+            .spans
+            .iter()
+            .map(|span| (&span.folder, &span.until))
+            .collect();
         unambiguous(self.spans.iter().filter(|span| {
             let until = &span.until;
-            // After wrong clocks, a lost cluster can have a later cluster time than its successor, so dates count too.
             until.timeline == end.timeline
                 || until.time > began.time
-                || span.folder != last.folder && until.date() > end.date()
+                || later_dated.contains(&span.folder) && ends[&span.folder] == until
                 || cluster(until.timeline) != cluster(end.timeline)
         }))?;
         last.check_whole()?;

@@ -384,15 +384,20 @@ async fn point_on_two_timelines_is_refused() {
 
 #[test]
 fn rollbacks_and_wrong_clocks_make_a_point_ambiguous() {
-    // Two bases at index 5, each with its cluster, cluster time, date and timeline.
+    // Bases at index 5, each with its cluster, cluster time, date and timeline.
     for (bases, point, expected) in [
         (
-            [("a", 1, 1, 1), ("a", 2, 2, 1)],
+            vec![("a", 1, 1, 1), ("a", 2, 2, 1)],
             RestorePoint::Index(5),
             "occurs twice",
         ),
         (
-            [("a", 9, 1, 1), ("b", 2, 2, 2)],
+            vec![("a", 1, 9, 1), ("a", 2, 2, 2), ("b", 3, 3, 3)],
+            RestorePoint::Latest,
+            "timelines: 0000000000000002 in x.a/",
+        ),
+        (
+            vec![("a", 9, 1, 1), ("b", 2, 2, 2)],
             RestorePoint::Latest,
             "ambiguous",
         ),
