@@ -41,6 +41,8 @@ pub struct CommittedChanges {
 pub struct ChangedRecord {
     /// Its name.
     pub name: Name,
+    /// The segments of that name.
+    pub segments: Vec<String>,
     /// What happened to it.
     pub change: RecordChange,
     key: Key,
@@ -152,6 +154,7 @@ impl Txn {
             };
             records.push(match write {
                 Write::Put(put) => ChangedRecord {
+                    segments: name.segments().map(str::to_owned).collect(),
                     name,
                     change: match put.replaces {
                         0 => RecordChange::Created,
@@ -164,6 +167,7 @@ impl Txn {
                     }),
                 },
                 Write::Delete(delete) => ChangedRecord {
+                    segments: name.segments().map(str::to_owned).collect(),
                     name,
                     change: RecordChange::Deleted,
                     key: delete.key,
@@ -179,11 +183,11 @@ impl Txn {
     }
 
     fn decrypt_name(&mut self, key: &[u8]) -> Result<Name, TxnError> {
-        let mut name = place_of(key).ok_or(TxnError::Corrupt("key"))?;
+        let name = place_of(key).ok_or(TxnError::Corrupt("key"))?;
         let keys = self.namespace_keys(name.namespace)?;
         let root = keys.names.root(name.namespace, name.class);
-        name.segments = decrypt_segments(&keys.names, root, key, segments_start(name.class))?;
-        Ok(name)
+        let segments = decrypt_segments(&keys.names, root, key, segments_start(name.class))?;
+        Ok(segments.iter().fold(name, Name::with))
     }
 
     /// The value that a changed record got. `None` if it was deleted, or its key was erased after a rotation.

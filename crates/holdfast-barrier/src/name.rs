@@ -2,6 +2,11 @@
 
 use holdfast_types::{Class, NamespaceId};
 
+/// Size of the length before a segment.
+pub(crate) const LENGTH_BYTES: usize = size_of::<usize>();
+/// Room for the segments of a usual name.
+const USUAL_BYTES: usize = 128;
+
 /// The plaintext name of a record: namespace, class and segments.
 ///
 /// Segments may contain any text, including slashes, because each is encrypted separately.
@@ -10,7 +15,9 @@ pub struct Name {
     pub(crate) namespace: NamespaceId,
     pub(crate) class: Class,
     pub(crate) order: u64,
-    pub(crate) segments: Vec<String>,
+    /// Each segment after its length. A request builds about a dozen names, so each takes one allocation.
+    pub(crate) segments: Vec<u8>,
+    pub(crate) recurs: bool,
 }
 
 impl Name {
@@ -22,6 +29,7 @@ impl Name {
             class,
             order: 0,
             segments: Vec::new(),
+            recurs: false,
         }
     }
 
@@ -34,21 +42,33 @@ impl Name {
             class,
             order,
             segments: Vec::new(),
+            recurs: false,
         }
     }
 
     /// Appends a segment.
     #[must_use]
-    pub fn with(mut self, segment: impl Into<String>) -> Self {
-        self.segments.push(segment.into());
+    pub fn with(mut self, segment: impl AsRef<str>) -> Self {
+        let segment = segment.as_ref().as_bytes();
+        self.segments
+            .reserve(USUAL_BYTES.saturating_sub(self.segments.len()));
+        self.segments
+            .extend_from_slice(&segment.len().to_be_bytes());
+        self.segments.extend_from_slice(segment);
         self
     }
 
     /// Appends several segments.
     #[must_use]
-    pub fn with_all<'a>(mut self, segments: impl IntoIterator<Item = &'a str>) -> Self {
-        self.segments
-            .extend(segments.into_iter().map(str::to_owned));
+    pub fn with_all<'a>(self, segments: impl IntoIterator<Item = &'a str>) -> Self {
+        segments.into_iter().fold(self, Self::with)
+    }
+
+    /// Caches the encryption of a name in a mount that each request of some caller needs. The record is still read every time.
+    /// The result does not equal the plain name, so use it only to access the record.
+    #[must_use]
+    pub const fn recurring(mut self) -> Self {
+        self.recurs = true;
         self
     }
 
@@ -59,9 +79,18 @@ impl Name {
     }
 
     /// The segments.
-    #[must_use]
-    pub fn segments(&self) -> &[String] {
-        &self.segments
+    pub fn segments(&self) -> impl Iterator<Item = &str> {
+        self.segment_bytes()
+            .map(|bytes| str::from_utf8(bytes).expect("segments are text"))
+    }
+
+    pub(crate) fn segment_bytes(&self) -> impl Iterator<Item = &[u8]> {
+        let mut rest = &self.segments[..];
+        std::iter::from_fn(move || {
+            let (length, after) = rest.split_first_chunk()?;
+            rest = after;
+            rest.split_off(..usize::from_be_bytes(*length))
+        })
     }
 }
 

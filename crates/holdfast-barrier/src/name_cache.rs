@@ -3,12 +3,12 @@
 //! Encryption of names is deterministic, so an entry never becomes wrong, whatever is written.
 
 use crate::keys::KeyPath;
-use crate::name::Name;
+use crate::name::{LENGTH_BYTES, Name};
 use crate::namespace::NamespaceKeys;
 use crate::txn::TxnError;
-use holdfast_types::Class;
-use quick_cache::Weighter;
+use holdfast_types::{Class, NamespaceId};
 use quick_cache::sync::Cache;
+use quick_cache::{Equivalent, Weighter};
 use std::sync::Arc;
 
 /// Maximum size in bytes of a node's cache of encrypted names.
@@ -16,15 +16,60 @@ const BYTES_MAX: usize = 4 << 20;
 /// Estimated overhead of an entry.
 const OVERHEAD_BYTES: usize = 192;
 
-/// A name as bytes: the fingerprint of its key, namespace, class, and each segment after its length.
-type Flat = Box<[u8]>;
+/// Number of encrypted segments that a transaction remembers.
+const RECENT_SEGMENTS: usize = 8;
+
+/// The fingerprint of a name's key, its namespace and its class.
+type NameRoot = ([u8; 16], NamespaceId, Class);
+/// With the first of [`Name::segments`].
+type Flat = (NameRoot, Box<[u8]>);
+
+/// Hashes as [`Flat`] does.
+#[derive(Hash)]
+struct BorrowedFlat<'a>(NameRoot, &'a [u8]);
+
+impl Equivalent<Flat> for BorrowedFlat<'_> {
+    fn equivalent(&self, other: &Flat) -> bool {
+        self.0 == other.0 && self.1 == &*other.1
+    }
+}
+
+/// The last segments that a transaction has encrypted below the cached ones, each between its parent and the result. A write
+/// names its record three times: for the policy check, to load it and to store it.
+#[derive(Default)]
+pub(crate) struct RecentSegments(Vec<(Arc<KeyPath>, Box<str>, Arc<KeyPath>)>);
+
+impl RecentSegments {
+    fn child(
+        &mut self,
+        keys: &NamespaceKeys,
+        parent: Arc<KeyPath>,
+        segment: &str,
+    ) -> Result<Arc<KeyPath>, TxnError> {
+        // Equal paths can have different keys, but one allocation cannot.
+        if let Some((.., child)) = self
+            .0
+            .iter()
+            .find(|(known, text, _)| Arc::ptr_eq(known, &parent) && **text == *segment)
+        {
+            return Ok(Arc::clone(child));
+        }
+        let child = Arc::new(parent.child(&keys.names, segment)?);
+        if self.0.len() == RECENT_SEGMENTS {
+            self.0.remove(0);
+        }
+        self.0.reserve_exact(RECENT_SEGMENTS - self.0.len());
+        self.0.push((parent, segment.into(), Arc::clone(&child)));
+        Ok(child)
+    }
+}
 
 #[derive(Clone)]
 struct ByBytes;
 
 impl Weighter<Flat, Arc<KeyPath>> for ByBytes {
     fn weight(&self, name: &Flat, path: &Arc<KeyPath>) -> u64 {
-        (name.len() + path.key.len() + OVERHEAD_BYTES) as u64
+        (size_of::<NameRoot>() + name.1.len() + path.key.len() + OVERHEAD_BYTES) as u64
     }
 }
 
@@ -42,28 +87,31 @@ impl NameCache {
         &self,
         keys: &NamespaceKeys,
         name: &Name,
+        recent: &mut RecentSegments,
     ) -> Result<Arc<KeyPath>, TxnError> {
-        let (cached, rest) = name
-            .segments
-            .split_at(depth(name.class).min(name.segments.len()));
-        let flat = flatten(keys, name, cached);
-        let (mut known, mut end) = (cached.len(), flat.len());
-        let mut path = loop {
-            let Some(last) = known.checked_sub(1) else {
-                break Arc::new(KeyPath::root(&keys.names, name));
-            };
-            if let Some(path) = self.0.get(&flat[..end]) {
-                break path;
-            }
-            (known, end) = (last, end - flat_len(&cached[last]));
+        let root = (keys.fingerprint, name.namespace, name.class);
+        let first = |count| {
+            let lengths = name
+                .segment_bytes()
+                .take(count)
+                .map(|it| LENGTH_BYTES + it.len());
+            &name.segments[..lengths.sum()]
         };
-        for segment in &cached[known..] {
-            path = Arc::new(path.child(&keys.names, segment)?);
-            end += flat_len(segment);
-            self.0.insert(flat[..end].into(), Arc::clone(&path));
-        }
-        for segment in rest {
-            path = Arc::new(path.child(&keys.names, segment)?);
+        let count = name.segment_bytes().count();
+        let cached = depth(name).min(count);
+        let (known, mut path) = (1..=cached)
+            .rev()
+            .find_map(|known| Some((known, self.0.get(&BorrowedFlat(root, first(known)))?)))
+            .unwrap_or_else(|| (0, Arc::new(KeyPath::root(&keys.names, name))));
+        for (at, segment) in name.segment_bytes().enumerate().skip(known) {
+            let segment = str::from_utf8(segment).expect("segments are text");
+            if at < cached {
+                path = Arc::new(path.child(&keys.names, segment)?);
+                self.0
+                    .insert((root, first(at + 1).into()), Arc::clone(&path));
+            } else {
+                path = recent.child(keys, path, segment)?;
+            }
         }
         Ok(path)
     }
@@ -71,60 +119,44 @@ impl NameCache {
 
 /// How many segments of a name are cached. The others are too many to be found again, and adding one to the cache costs
 /// as much as encrypting it.
-const fn depth(class: Class) -> usize {
-    match class {
+const fn depth(name: &Name) -> usize {
+    match name.class {
         // The mount and the kind of record, but not the names of secrets.
-        Class::Engine => 2,
-        _ if class.is_ordered() => 0,
+        Class::Engine if !name.recurs => 2,
+        class if class.is_ordered() => 0,
         _ => usize::MAX,
     }
-}
-
-const fn flat_len(segment: &str) -> usize {
-    size_of::<usize>() + segment.len()
-}
-
-fn flatten(keys: &NamespaceKeys, name: &Name, segments: &[String]) -> Vec<u8> {
-    let bytes: usize = segments.iter().map(|segment| flat_len(segment)).sum();
-    let mut flat = Vec::with_capacity(keys.fingerprint.len() + 16 + 2 + bytes);
-    flat.extend_from_slice(&keys.fingerprint);
-    flat.extend_from_slice(&name.namespace.0);
-    flat.extend_from_slice(&(name.class as u16).to_ne_bytes());
-    for segment in segments {
-        flat.extend_from_slice(&segment.len().to_ne_bytes());
-        flat.extend_from_slice(segment.as_bytes());
-    }
-    flat
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use holdfast_memory::SecretKey;
-    use holdfast_types::NamespaceId;
     use proptest::prelude::*;
 
     proptest! {
         /// Few and short segments, so that names share prefixes and differ only in where they are divided.
         #[test]
         fn cached_name_equals_the_one_encrypted_afresh(
-            names in prop::collection::vec((0..2_u8, 0..2_u8, 0..4_u64, prop::collection::vec("[ab]{0,2}", 0..4)), 1..60),
+            names in prop::collection::vec((0..2_u8, 0..2_u8, 0..5_u64, prop::collection::vec("[ab]{0,2}", 0..6)), 1..60),
         ) {
-            let cache = NameCache::new();
+            let (cache, mut recent) = (NameCache::new(), RecentSegments::default());
             for (key, namespace, order, segments) in names {
                 let keys = NamespaceKeys::new(&SecretKey::from_bytes(&mut [key; 32]), None);
                 let namespace = NamespaceId([namespace; 16]);
                 let name = match order {
                     0 => Name::new(namespace, Class::Engine),
                     1 => Name::new(namespace, Class::Namespace),
+                    2 => Name::new(namespace, Class::Engine).recurring(),
                     order => Name::ordered(namespace, Class::Expiry, order),
                 };
                 let name = name.with_all(segments.iter().map(String::as_str));
+                prop_assert!(name.segments().eq(&segments));
                 let mut afresh = KeyPath::root(&keys.names, &name);
                 for segment in &segments {
                     afresh = afresh.child(&keys.names, segment).unwrap();
                 }
-                let cached = cache.encrypt(&keys, &name).unwrap();
+                let cached = cache.encrypt(&keys, &name, &mut recent).unwrap();
                 prop_assert_eq!((&cached.key, cached.iv), (&afresh.key, afresh.iv));
             }
         }

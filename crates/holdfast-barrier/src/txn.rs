@@ -7,6 +7,7 @@ use crate::keys::{KeyPath, namespace_prefix};
 use crate::leased::Recorded;
 use crate::listing::PAGE;
 use crate::name::Name;
+use crate::name_cache::RecentSegments;
 use crate::namespace::NamespaceKeys;
 use crate::open::OpenKeys;
 use crate::rotate_records::place_of;
@@ -133,6 +134,7 @@ pub struct Txn {
     pub(crate) next_keyring: Option<Box<Keyring>>,
     /// The keys of namespaces that were used.
     pub(crate) namespaces: BTreeMap<NamespaceId, Arc<NamespaceKeys>>,
+    recent_segments: RecentSegments,
     pub(crate) asserts: Reads,
     /// See [`Txn::assert_on_use`].
     pub(crate) optional: Vec<Arc<OptionalRead>>,
@@ -180,6 +182,7 @@ impl Txn {
             keys,
             next_keyring: None,
             namespaces: BTreeMap::new(),
+            recent_segments: RecentSegments::default(),
             asserts: BTreeMap::new(),
             optional: Vec::new(),
             derived: Vec::new(),
@@ -498,7 +501,9 @@ impl Txn {
 
     pub(crate) fn encrypt_name(&mut self, name: &Name) -> Result<Arc<KeyPath>, TxnError> {
         let keys = self.namespace_keys(name.namespace)?;
-        self.keys.names.encrypt(&keys, name)
+        self.keys
+            .names
+            .encrypt(&keys, name, &mut self.recent_segments)
     }
 
     fn keyring(&self) -> &Keyring {

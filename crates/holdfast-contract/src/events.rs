@@ -28,7 +28,7 @@ impl<'a> MountChange<'a> {
 
     /// The segments of its name below the mount's prefix.
     pub fn path(&self) -> &[String] {
-        self.1.name.segments().get(1..).unwrap_or_default()
+        self.1.segments.get(1..).unwrap_or_default()
     }
 
     pub const fn change(&self) -> RecordChange {

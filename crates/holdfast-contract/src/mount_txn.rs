@@ -18,7 +18,7 @@ pub struct MountName(Name, MountId);
 impl MountName {
     /// Appends a segment, which may contain any text.
     #[must_use]
-    pub fn with(self, segment: impl Into<String>) -> Self {
+    pub fn with(self, segment: impl AsRef<str>) -> Self {
         Self(self.0.with(segment), self.1)
     }
 

@@ -23,7 +23,10 @@ impl Stored for LoginMetadata {
 
 impl Store<'_> {
     fn login_metadata(&self, alias: &StoredAlias) -> Name {
-        self.root().with("login-metadata").with(&alias.id)
+        self.root()
+            .with("login-metadata")
+            .with(&alias.id)
+            .recurring()
     }
 
     /// An alias with the metadata of its last login, which the commit does not verify.

@@ -264,7 +264,7 @@ impl<'a> Store<'a> {
     /// The record with this id.
     pub(crate) fn get<T: Record>(&mut self, id: &str) -> Result<Option<Arc<T>>, TxnError> {
         let name = self.names::<T>("").with(id);
-        self.txn.load(&name)
+        self.txn.load(&name.recurring())
     }
 
     /// Whether a record was committed. The commit does not verify this, so a request can ask about

@@ -269,7 +269,7 @@ impl Idempotent {
         let (txn, mut changes) = changes.ok().flatten().ok_or_else(unreadable)?;
         // The request may also have changed records of built-in mounts, which the engine must not see.
         changes.records.retain(|record| {
-            let id = record.name.segments().first();
+            let id = record.segments.first();
             id.is_some_and(|id| id.parse().is_ok_and(|id| !mounts::BUILTIN.contains(&id)))
         });
         match (events.response)(txn.calendar(), &MountChange::all(&txn, &changes.records)) {

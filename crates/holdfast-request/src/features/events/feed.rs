@@ -182,7 +182,7 @@ impl Feed {
         let mut events = Vec::new();
         for transaction in &changes.transactions {
             let mount = |record: &ChangedRecord| {
-                let id = record.name.segments().first().cloned();
+                let id = record.segments.first().cloned();
                 (record.name.namespace(), id)
             };
             let by_mount = transaction
@@ -209,7 +209,7 @@ impl Feed {
         let Some(name) = records.first().map(|record| &record.name) else {
             return Ok(Vec::new());
         };
-        let id = name.segments().first().and_then(|id| id.parse().ok());
+        let id = name.segments().next().and_then(|id| id.parse().ok());
         let id: MountId = id.ok_or(TxnError::Corrupt("key"))?;
         let Some((mount, false)) = mounts::by_id(txn, name.namespace(), id)? else {
             return Ok(Vec::new());
