@@ -159,7 +159,7 @@ impl Record {
         match result {
             Ok(reply) => {
                 self.add_reply(&mut response, reply, hasher);
-                let token = reply.auth.as_ref().or(reply.wrapped_auth.as_deref());
+                let token = reply.auth.as_deref().or(reply.wrapped_auth.as_deref());
                 let issued = token.filter(|new| !self.has_caller && !new.display_name.is_empty());
                 login = issued.map(|token| new_token(token, hasher));
             }

@@ -21,14 +21,15 @@ use zeroize::Zeroizing;
 /// Has no `Debug`, because it contains secrets.
 #[derive(Default)]
 pub struct Reply {
+    // Large members are boxed, because the pipeline moves a reply dozens of times.
     /// The `data` object.
     pub data: Option<Map<String, Json>>,
     /// A new or renewed token.
-    pub auth: Option<AuthReply>,
+    pub auth: Option<Box<AuthReply>>,
     /// The `lease_*` fields.
     pub lease: Option<LeaseReply>,
     /// In place of the content, if the response is wrapped.
-    pub wrap: Option<WrapReply>,
+    pub wrap: Option<Box<WrapReply>>,
     /// The token within a wrapped response. Only for the audit record.
     pub wrapped_auth: Option<Box<AuthReply>>,
     /// Reads of secrets whose times are recorded.
@@ -86,9 +87,9 @@ impl Stored for LastRead {
 /// A step that the pipeline does after the handler.
 pub enum FollowUp {
     /// Create a token for a login, unless the user is locked out.
-    Login(Login),
+    Login(Box<Login>),
     /// Create a lease for the secret in the response.
-    Lease(NewLease),
+    Lease(Box<NewLease>),
     /// Send the caller what happens from now on.
     Subscribe(Subscription),
     /// Carry out the request that waited for approval with this wrapping token.
@@ -268,7 +269,7 @@ impl Reply {
     #[must_use]
     pub fn login(login: Login) -> Self {
         Self {
-            follow_up: Some(FollowUp::Login(login)),
+            follow_up: Some(FollowUp::Login(Box::new(login))),
             ..Self::default()
         }
     }
@@ -277,7 +278,7 @@ impl Reply {
     #[must_use]
     pub fn leased(data: Map<String, Json>, lease: NewLease) -> Self {
         Self {
-            follow_up: Some(FollowUp::Lease(lease)),
+            follow_up: Some(FollowUp::Lease(Box::new(lease))),
             ..Self::data(data)
         }
     }

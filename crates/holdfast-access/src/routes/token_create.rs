@@ -243,7 +243,7 @@ fn store(txn: &mut Txn, new: NewToken, warnings: Vec<String>) -> Result<Reply, R
     let created = create(txn, new)?;
     let auth = response::auth(&created.token, &created.record, created_ms);
     Ok(Reply {
-        auth: Some(auth),
+        auth: Some(Box::new(auth)),
         warnings,
         ..Reply::none()
     })

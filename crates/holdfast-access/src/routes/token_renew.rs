@@ -74,7 +74,7 @@ fn run(
     let (record, warnings) = renew(ctx.txn, &valid, increment, bounds)?;
     let auth = response::auth(token, &record, ctx.stamp_ms());
     Ok(Reply {
-        auth: Some(auth),
+        auth: Some(Box::new(auth)),
         warnings,
         ..Reply::none()
     })

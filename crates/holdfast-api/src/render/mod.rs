@@ -15,6 +15,7 @@ use serde::Serialize;
 use serde::ser::{SerializeMap, Serializer};
 use serde_json::{Map, Value as Json, json};
 
+const USUAL_BODY_BYTES: usize = 1024;
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const CONTENT_POLICY: HeaderValue =
     HeaderValue::from_static("default-src 'none'; frame-ancestors 'none'; sandbox");
@@ -193,7 +194,10 @@ fn finish(rendered: Rendered) -> Response<Bytes> {
 
 /// Serializes a value built by the server, which cannot fail.
 fn bytes(value: &impl Serialize) -> Vec<u8> {
-    serde_json::to_vec(value).expect("maps with text keys have a JSON form")
+    // A growing buffer is copied and wiped several times.
+    let mut text = Vec::with_capacity(USUAL_BODY_BYTES);
+    serde_json::to_writer(&mut text, value).expect("maps with text keys have a JSON form");
+    text
 }
 
 /// The envelope: Vault's eight keys and `mount_type`.
@@ -232,8 +236,8 @@ impl<'a> Envelope<'a> {
             lease_duration: lease.map_or(0, |lease| lease.duration_s),
             data: reply.data.as_ref(),
             warnings: (!reply.warnings.is_empty()).then_some(&reply.warnings),
-            auth: reply.auth.as_ref(),
-            wrap: reply.wrap.as_ref(),
+            auth: reply.auth.as_deref(),
+            wrap: reply.wrap.as_deref(),
             doubled,
         }
     }

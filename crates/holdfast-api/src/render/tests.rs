@@ -122,7 +122,7 @@ fn token_answer_has_all_members() {
         ..AuthReply::default()
     };
     let (_, text) = rendered(Ok(Reply {
-        auth: Some(auth),
+        auth: Some(Box::new(auth)),
         ..Reply::default()
     }));
     assert!(
@@ -142,7 +142,7 @@ fn login_that_waits_for_mfa_describes_no_token() {
         ..AuthReply::default()
     };
     let (_, text) = rendered(Ok(Reply {
-        auth: Some(auth),
+        auth: Some(Box::new(auth)),
         ..Reply::default()
     }));
     assert!(text.contains(r#""policies":[],"#), "{text}");

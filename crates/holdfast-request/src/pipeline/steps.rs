@@ -141,13 +141,13 @@ fn follow_up(
         None => Next::Nothing,
         Some(FollowUp::Login(login)) => {
             let codes = Codes::from_headers(ctx.client);
-            login::token(ctx, login, path, &codes, reply)?;
+            login::token(ctx, *login, path, &codes, reply)?;
             migration::note_write(ctx, call.operation)?;
             Next::Nothing
         }
         Some(FollowUp::Lease(lease)) => {
             ctx.mount.check_resumed()?;
-            leases::issue::lease(ctx, lease, call, reply)?.map_or(Next::Nothing, Next::CreateLease)
+            leases::issue::lease(ctx, *lease, call, reply)?.map_or(Next::Nothing, Next::CreateLease)
         }
         Some(FollowUp::Revoke(leases)) => Next::RevokeLeases(leases),
         Some(FollowUp::Share(step)) => Next::Share(ctx.mount.id, Box::new(step)),

@@ -251,14 +251,14 @@ fn ask(
 /// The response with the wrapping token.
 fn answer(calendar: &Calendar, waiting: &Waiting, accessor: String, content: Content) -> Reply {
     let reply = Reply {
-        wrap: Some(WrapReply {
+        wrap: Some(Box::new(WrapReply {
             token: content.wrapping_token,
             accessor,
             ttl_s: waiting.ends_ms.saturating_sub(waiting.created_ms) / 1000,
             creation_time: rfc3339(calendar.date(waiting.created_ms)),
             creation_path: content.path,
             wrapped_accessor: String::new(),
-        }),
+        })),
         ..Reply::none()
     };
     reply.warn(format!(

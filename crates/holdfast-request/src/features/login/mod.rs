@@ -47,11 +47,11 @@ pub(crate) fn token(
         return Err(Refusal::Invalid(text.to_owned()));
     }
     if mfa.is_some() {
-        reply.auth = Some(AuthReply {
+        reply.auth = Some(Box::new(AuthReply {
             entity_id,
             mfa,
             ..AuthReply::default()
-        });
+        }));
         return Ok(());
     }
     let path = path.as_str().to_owned();
@@ -65,7 +65,7 @@ pub(crate) fn token(
     if let Some(identity) = identity {
         add_identity(&mut auth, &identity);
     }
-    reply.auth = Some(auth);
+    reply.auth = Some(Box::new(auth));
     reply.warnings.extend(warnings);
     Ok(())
 }

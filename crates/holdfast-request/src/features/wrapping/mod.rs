@@ -44,7 +44,7 @@ impl Wrapped {
             .map_err(|_| Refusal::Internal("invalid wrapped response"))?;
         Ok(Reply {
             data: content.data,
-            auth: content.auth,
+            auth: content.auth.map(Box::new),
             lease: content.lease,
             warnings: content.warnings,
             form: content.form,
@@ -72,7 +72,7 @@ pub(crate) fn wrap(
     let wrapped_accessor = accessor_in(&whole);
     let content = Content {
         data: whole.data,
-        auth: whole.auth,
+        auth: whole.auth.map(|auth| *auth),
         lease: whole.lease,
         warnings: whole.warnings,
         form: whole.form,
@@ -89,14 +89,14 @@ pub(crate) fn wrap(
     )?;
     reply.wrapped_auth = content.auth.map(Box::new);
     reply.reads = whole.reads;
-    reply.wrap = Some(WrapReply {
+    reply.wrap = Some(Box::new(WrapReply {
         token: created.token.to_string(),
         accessor: created.record.accessor,
         ttl_s,
         creation_time: rfc3339(txn.date(created.record.created_ms)),
         creation_path: path.to_owned(),
         wrapped_accessor: wrapped_accessor.unwrap_or_default(),
-    });
+    }));
     Ok(())
 }
 

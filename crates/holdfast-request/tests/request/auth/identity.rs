@@ -54,7 +54,8 @@ async fn cluster() -> (TestCluster, String) {
 
 async fn log_in(node: &Node, name: &str, groups: &[&str]) -> AuthReply {
     let body = json!({ "name": name, "groups": groups });
-    node.post("", "auth/directory/login", body)
+    *node
+        .post("", "auth/directory/login", body)
         .await
         .auth
         .unwrap()

@@ -143,7 +143,7 @@ async fn token_is_created_only_after_the_code() {
         lease_duration_s,
         entity_id,
         ..
-    } = done.auth.unwrap();
+    } = *done.auth.unwrap();
     assert_eq!(
         (policies.join(" "), lease_duration_s),
         ("default dev".to_owned(), 3600)

@@ -21,7 +21,7 @@ fn leave(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         "credential" => ctx.txn.end_credential("foreign", 1, 0)?,
         "discard" => ctx.txn.discard_writes()?,
         "login" => reply = Reply::login(Login::default()),
-        "token" => reply.auth = Some(AuthReply::default()),
+        "token" => reply.auth = Some(Box::<AuthReply>::default()),
         "lease" => reply.follow_up = Some(FollowUp::Revoke(vec![(mounts::TOKEN, "a".into())])),
         "approval" => reply.follow_up = Some(FollowUp::CarryOut(String::new().into())),
         "mfa" => {
