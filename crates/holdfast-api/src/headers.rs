@@ -13,19 +13,22 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use std::sync::Arc;
 use std::time::Duration;
 
+const TOKEN: HeaderName = HeaderName::from_static("x-vault-token");
+const NAMESPACE: HeaderName = HeaderName::from_static("x-vault-namespace");
+const INDEX: HeaderName = HeaderName::from_static("x-vault-index");
+const INCONSISTENT: HeaderName = HeaderName::from_static("x-vault-inconsistent");
+const CONSISTENCY: HeaderName = HeaderName::from_static("x-holdfast-consistency");
+const WRAP_TTL: HeaderName = HeaderName::from_static("x-vault-wrap-ttl");
+const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+
 /// Headers that handlers must not see.
-const CREDENTIALS: [HeaderName; 4] = [
-    HeaderName::from_static("x-vault-token"),
-    AUTHORIZATION,
-    PROXY_AUTHORIZATION,
-    COOKIE,
-];
+const CREDENTIALS: [HeaderName; 4] = [TOKEN, AUTHORIZATION, PROXY_AUTHORIZATION, COOKIE];
 /// Maximum length of the `X-Vault-Namespace` header in bytes.
 const NAMESPACE_BYTES_MAX: usize = 1024;
 
 /// The client's token.
 pub(crate) fn token(headers: &HeaderMap) -> Result<Option<String>, Refusal> {
-    let own = headers.get("x-vault-token");
+    let own = headers.get(TOKEN);
     let bearer = || {
         let value = headers.get(AUTHORIZATION)?.as_bytes();
         let (scheme, rest) = value.split_at_checked(7)?;
@@ -65,7 +68,7 @@ pub(crate) fn with_url(parts: &Parts, origin: &Origin) -> HeaderMap {
     }
     let scheme = if origin.tls { "https" } else { "http" };
     headers
-        .entry("x-forwarded-proto")
+        .entry(FORWARDED_PROTO)
         .or_insert(HeaderValue::from_static(scheme));
     headers
 }
@@ -98,7 +101,7 @@ pub(crate) fn client(mut headers: HeaderMap, origin: &Origin) -> Client {
 
 /// The namespace, without slashes around it; empty for the root.
 pub(crate) fn namespace(headers: &HeaderMap) -> Result<String, Refusal> {
-    let Some(value) = headers.get("x-vault-namespace") else {
+    let Some(value) = headers.get(NAMESPACE) else {
         return Ok(String::new());
     };
     let text = value
@@ -114,13 +117,13 @@ pub(crate) fn namespace(headers: &HeaderMap) -> Result<String, Refusal> {
 /// state at this index or later; with `X-Vault-Inconsistent: forward-active-node` the read is linearizable instead.
 pub(crate) fn freshness(headers: &HeaderMap) -> Result<Freshness, Refusal> {
     let mut seen = None;
-    for value in headers.get_all("x-vault-index") {
+    for value in headers.get_all(INDEX) {
         let found = value.to_str().ok().and_then(index::decode);
         seen = seen.max(Some(found.ok_or_else(|| {
             refuse("X-Vault-Index", "is not an index of this cluster")
         })?));
     }
-    let forward = match text(headers, "x-vault-inconsistent", "X-Vault-Inconsistent")? {
+    let forward = match text(headers, INCONSISTENT, "X-Vault-Inconsistent")? {
         None | Some("" | "fail" | "await-state") => false,
         Some("forward-active-node") => true,
         Some(_) => {
@@ -130,7 +133,7 @@ pub(crate) fn freshness(headers: &HeaderMap) -> Result<Freshness, Refusal> {
             ));
         }
     };
-    let wanted = text(headers, "x-holdfast-consistency", "X-Holdfast-Consistency")?
+    let wanted = text(headers, CONSISTENCY, "X-Holdfast-Consistency")?
         .map(consistency)
         .transpose()?;
     Ok(match (wanted, seen) {
@@ -164,7 +167,7 @@ fn consistency(value: &str) -> Result<Freshness, Refusal> {
 
 /// Requested time to live of a wrapped response; `None` if the response must not be wrapped.
 pub(crate) fn wrap_ttl(headers: &HeaderMap) -> Result<Option<Duration>, Refusal> {
-    let ttl = text(headers, "x-vault-wrap-ttl", "X-Vault-Wrap-TTL")?.unwrap_or_default();
+    let ttl = text(headers, WRAP_TTL, "X-Vault-Wrap-TTL")?.unwrap_or_default();
     if ttl.is_empty() {
         return Ok(None);
     }
@@ -195,7 +198,11 @@ pub(crate) fn media_type(headers: &HeaderMap) -> Option<&str> {
         .map(str::trim)
 }
 
-fn text<'a>(headers: &'a HeaderMap, name: &str, shown: &str) -> Result<Option<&'a str>, Refusal> {
+fn text<'a>(
+    headers: &'a HeaderMap,
+    name: HeaderName,
+    shown: &str,
+) -> Result<Option<&'a str>, Refusal> {
     let Some(value) = headers.get(name) else {
         return Ok(None);
     };

@@ -5,7 +5,7 @@
 //! never taken away.
 
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 use tokio::sync::Notify;
@@ -40,7 +40,7 @@ pub(crate) struct SlotPool {
 struct State {
     taken: BTreeMap<u64, Taken>,
     idle: IdleOrder,
-    sources: HashMap<Source, SourceSlots>,
+    sources: BTreeMap<Source, SourceSlots>,
     /// Counts events, to order slots by how long they have been idle.
     events: u64,
 }
