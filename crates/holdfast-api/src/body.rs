@@ -121,12 +121,20 @@ impl BodyBudget {
         deadline: Instant,
     ) -> Result<Whole, Refusal> {
         let outcome = self.gather(&mut body, class, source, deadline).await;
-        if outcome.is_err()
-            && let Ok(_turn) = self.refused.try_acquire()
-        {
-            discard(body, self.limits.body_bytes).await;
+        if outcome.is_err() {
+            self.skip(body).await;
         }
         outcome
+    }
+
+    /// Throws away the body of a refused request. Returns whether that reached its end, so that the connection can be used again.
+    pub(crate) async fn skip(&self, body: Body) -> bool {
+        let turn = self.refused.try_acquire();
+        let is_tiny = body
+            .size_hint()
+            .exact()
+            .is_some_and(|bytes| bytes <= self.limits.tiny_body_bytes as u64);
+        (is_tiny || turn.is_ok()) && discard_to_end(body, self.limits.body_bytes).await
     }
 
     async fn gather(
@@ -311,18 +319,22 @@ impl Pace {
     }
 }
 
-pub(crate) async fn discard(mut body: Body, most: usize) {
+pub(crate) async fn discard(body: Body, most: usize) {
+    discard_to_end(body, most).await;
+}
+
+async fn discard_to_end(mut body: Body, most: usize) -> bool {
     let mut left = most;
     let reading = async {
         while let Some(Ok(frame)) = body.frame().await {
             left = left.saturating_sub(frame.data_ref().map_or(0, Bytes::len));
             if left == 0 {
-                break;
+                return false;
             }
         }
+        true
     };
-    // The connection is closed after a refused body, whether all of it was read or not.
-    drop(timeout(LINGER, reading).await);
+    timeout(LINGER, reading).await == Ok(true)
 }
 
 impl Whole {

@@ -15,7 +15,8 @@ use holdfast_contract::{
 };
 use holdfast_machine::Unavailable;
 use holdfast_request::{
-    Answer, Core, Cors, FairQueue, LanePermits, LaneTicket, Load, QueueShare, Tenant, UiHeaders,
+    Answer, BurstAllowance, Core, Cors, FairQueue, LanePermits, LaneTicket, Load, QueueShare,
+    Tenant, UiHeaders,
 };
 use parking_lot::Mutex;
 use std::net::SocketAddr;
@@ -42,7 +43,7 @@ pub trait Pipeline: Send + Sync + 'static {
     }
 
     /// Whose turn a request takes.
-    fn tenant_of(&self, _incoming: &Incoming) -> Tenant {
+    fn tenant_of(&self, _namespace: &str, _path: &str) -> Tenant {
         Tenant::ROOT
     }
 
@@ -93,8 +94,8 @@ impl Pipeline for Core {
         self.faults().isolation()
     }
 
-    fn tenant_of(&self, incoming: &Incoming) -> Tenant {
-        self.tenant_of(incoming)
+    fn tenant_of(&self, namespace: &str, path: &str) -> Tenant {
+        self.tenant_of(namespace, path)
     }
 
     fn cors(&self) -> Option<Arc<Cors>> {
@@ -190,7 +191,7 @@ impl Origin {
 
 /// The kinds of request slots.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum SlotLane {
+pub(crate) enum SlotLane {
     Reserved,
     /// Without a quorum an initialisation takes seconds, so it must not use the other reserved routes' slots.
     Init,
@@ -203,18 +204,22 @@ enum SlotLane {
 }
 
 impl SlotLane {
-    fn of(incoming: &Incoming) -> Self {
-        match incoming.path.as_str() {
-            "sys/init" if incoming.operation == Operation::Write => Self::Init,
+    fn of(operation: Operation, path: &str) -> Self {
+        match path {
+            "sys/init" if operation == Operation::Write => Self::Init,
             path if is_reserved(path) => Self::Reserved,
             "sys/ceremonies"
             | "sys/ceremonies/challenge"
             | "sys/ceremonies/holder"
             | "sys/share-set" => Self::KeyHolders,
-            path if is_revocation(incoming.operation, path) => Self::Revocation,
-            _ if incoming.operation.usual_effect() == Effect::Write => Self::Write,
+            path if is_revocation(operation, path) => Self::Revocation,
+            _ if operation.usual_effect() == Effect::Write => Self::Write,
             _ => Self::General,
         }
+    }
+
+    const fn has_tenants(self) -> bool {
+        !matches!(self, Self::Init | Self::Reserved | Self::KeyHolders)
     }
 
     const fn permits(self, limits: &Limits, slots: usize) -> LanePermits {
@@ -275,14 +280,47 @@ impl Dispatch {
         })
     }
 
+    /// Where a request will queue, unless its tenant has overloaded that lane. It needs only the request's head.
+    pub(crate) fn admit(
+        &self,
+        operation: Operation,
+        namespace: &str,
+        path: &str,
+        origin: &Origin,
+    ) -> Result<(SlotLane, QueueShare), Refusal> {
+        let lane = SlotLane::of(operation, path);
+        let share = match lane {
+            SlotLane::Revocation => {
+                QueueShare::Revocation(self.pipeline.tenant_of(namespace, path))
+            }
+            _ if lane.has_tenants() => {
+                QueueShare::General(self.pipeline.tenant_of(namespace, path))
+            }
+            _ => QueueShare::General(Tenant::ROOT),
+        };
+        let burst = BurstAllowance {
+            length: self.limits.queued_requests,
+            // Refusals will take some of the pace.
+            delay: self.limits.queue_time * 2 / 3,
+        };
+        if self
+            .queue
+            .sheds(lane, share, Some(network(origin.remote.ip())), burst)
+        {
+            self.load.turn_away();
+            return Err(too_many());
+        }
+        Ok((lane, share))
+    }
+
     async fn run(&self, mut incoming: Incoming, origin: &Origin) -> Result<Answer, Refusal> {
-        let lane = SlotLane::of(&incoming);
-        let mut tenant = Tenant::ROOT;
-        if !matches!(
-            lane,
-            SlotLane::Init | SlotLane::Reserved | SlotLane::KeyHolders
-        ) {
-            tenant = self.pipeline.tenant_of(&incoming);
+        let (lane, share) = self.admit(
+            incoming.operation,
+            &incoming.namespace,
+            incoming.path.as_str(),
+            origin,
+        )?;
+        if lane.has_tenants() {
             self.wait_for_index(&mut incoming, origin).await?;
         }
         if incoming.path.as_str().starts_with("sys/cluster/settings") {
@@ -293,7 +331,7 @@ impl Dispatch {
             self.load.turn_away();
             too_many()
         };
-        incoming.client.slot = self.slot(lane, tenant, origin).await.ok_or_else(busy)?;
+        incoming.client.slot = self.slot(lane, share, origin).await.ok_or_else(busy)?;
         let connection = origin.connection.in_use().ok_or_else(busy)?;
         // Until the end of this function: the answer of a request that was carried out must not be replaced.
         let _place = match &origin.place {
@@ -326,12 +364,17 @@ impl Dispatch {
     }
 
     /// Waits for a request slot. `None` if the queue is full or too slow.
-    async fn slot(&self, lane: SlotLane, tenant: Tenant, origin: &Origin) -> Option<RequestSlot> {
+    async fn slot(
+        &self,
+        lane: SlotLane,
+        share: QueueShare,
+        origin: &Origin,
+    ) -> Option<RequestSlot> {
         let deadline = Instant::now() + self.limits.queue_time;
-        let own = self.permit(lane, tenant, origin, deadline).await?;
+        let own = self.permit(lane, share, origin, deadline).await?;
         let general = match lane {
             SlotLane::Write => Some(
-                self.permit(SlotLane::General, tenant, origin, deadline)
+                self.permit(SlotLane::General, share, origin, deadline)
                     .await?,
             ),
             _ => None,
@@ -359,7 +402,7 @@ impl Dispatch {
     async fn permit(
         &self,
         lane: SlotLane,
-        tenant: Tenant,
+        share: QueueShare,
         origin: &Origin,
         deadline: Instant,
     ) -> Option<LaneTicket<SlotLane>> {
@@ -367,18 +410,14 @@ impl Dispatch {
             lane.permits(&self.limits, self.slots()),
             network(origin.remote.ip()),
         );
-        let share = match lane {
-            SlotLane::Revocation => QueueShare::Revocation(tenant),
-            _ => QueueShare::General(tenant),
-        };
         let mut ticket = self
             .queue
             .join(lane, permits, share, Some(source), origin.body.weight());
-        let Ok(is_granted) = timeout_at(deadline, ticket.is_granted()).await else {
-            ticket.time_out();
-            return None;
-        };
-        is_granted.then_some(ticket)
+        if timeout_at(deadline, ticket.is_granted()).await == Ok(true) {
+            return Some(ticket);
+        }
+        ticket.give_up();
+        None
     }
 
     /// Waits until this node has applied the index that a read asks for. This needs no token, so it happens before the

@@ -11,7 +11,7 @@ use holdfast_contract::{Effect, Incoming, Operation, Refusal};
 use holdfast_request::Answer;
 use http::header::{CONNECTION, CONTENT_LENGTH};
 use http::request::Parts;
-use http::{HeaderValue, Method, Request, Response, Version};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, Version};
 use serde_json::Map;
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -70,11 +70,20 @@ impl HttpFront {
             path,
             query,
         } = verb::read(&parts.method, &parts.uri)?;
+        let namespace = headers::namespace(&parts.headers)?;
+        if let Action::Do(operation) = action
+            && let Err(refusal) = self
+                .dispatch
+                .admit(operation, &namespace, path.as_str(), &origin)
+        {
+            let close = !self.bodies.skip(body).await;
+            return Err(Unserved { refusal, close });
+        }
         let mut incoming = Incoming {
             request_id: request_id(),
             operation: Operation::Read,
             path,
-            namespace: headers::namespace(&parts.headers)?,
+            namespace,
             token: headers::token(&parts.headers)?,
             body: Map::new(),
             query,
@@ -104,8 +113,23 @@ impl HttpFront {
                 return Ok(response);
             }
         }
+        self.read_body(body, &parts.headers, &mut incoming, &mut origin, deadline)
+            .await?;
+        let answer = self.dispatch.answer(incoming, &origin).await;
+        respond(answer, operation, handshake, &origin)
+    }
+
+    async fn read_body(
+        &self,
+        body: Body,
+        headers: &HeaderMap,
+        incoming: &mut Incoming,
+        origin: &mut Origin,
+        deadline: Instant,
+    ) -> Result<(), Unserved> {
+        let operation = incoming.operation;
         if operation == Operation::Patch {
-            headers::require_merge_patch(&parts.headers)?;
+            headers::require_merge_patch(headers)?;
         }
         if is_upload(operation, incoming.path.as_str()) {
             incoming.client.upload = Some(transfer::receive(body));
@@ -121,14 +145,13 @@ impl HttpFront {
                 refusal,
                 close: true,
             })?;
-            incoming.body = whole.object(&parts.headers)?;
+            incoming.body = whole.object(headers)?;
             origin.body = whole.memory;
         } else {
             // Frees the part of an unused body that has arrived.
             drop(body);
         }
-        let answer = self.dispatch.answer(incoming, &origin).await;
-        respond(answer, operation, handshake, &origin)
+        Ok(())
     }
 }
 

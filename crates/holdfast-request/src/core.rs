@@ -123,8 +123,8 @@ impl Core {
 
     /// Whose turn a request takes. It reads no state.
     #[must_use]
-    pub fn tenant_of(&self, incoming: &Incoming) -> crate::base::tenants::Tenant {
-        self.base.tenants.of(incoming)
+    pub fn tenant_of(&self, namespace: &str, path: &str) -> crate::base::tenants::Tenant {
+        self.base.tenants.of(namespace, path)
     }
 
     /// Lets engines use keys in the node's HSMs.

@@ -29,6 +29,7 @@ mod telemetry;
 
 pub use base::fair_queue::{FairQueue, LanePermits, LaneTicket, QueueShare};
 pub use base::load::{Busy, Load};
+pub use base::shedding::BurstAllowance;
 pub use base::tenants::Tenant;
 pub use base::waiting::WaitLimits;
 pub use base::{NodeInfo, index};

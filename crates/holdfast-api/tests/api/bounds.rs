@@ -268,3 +268,36 @@ async fn shutdown_has_a_time_limit() {
         .unwrap();
     assert!(running.await.unwrap().is_err());
 }
+
+#[tokio::test]
+async fn overloaded_node_refuses_before_parsing_and_keeps_the_connection() {
+    let (served, pipeline) = scripted(Limits {
+        requests: 1,
+        queued_requests: 20,
+        queue_time: PATIENCE * 30,
+        ..Limits::default()
+    })
+    .await;
+    let client = client();
+    let post = |path, body| send(client.post(served.url(path)).body(body));
+    tokio::spawn(post("/v1/slow", "{}"));
+    pipeline.slow_started.notified().await;
+    assert_eq!(post("/v1/a", "{malformed").await.0, 400);
+    let mut flood: tokio::task::JoinSet<_> = (0..21).map(|_| post("/v1/a", "{}")).collect();
+    assert_eq!(flood.join_next().await.unwrap().unwrap().0, 503);
+    let overload = async {
+        loop {
+            assert_eq!(post("/v1/a", "{}").await.0, 503);
+            if let (503, headers, _) = post("/v1/a", "{malformed").await {
+                return headers;
+            }
+        }
+    };
+    let headers = tokio::time::timeout(PATIENCE, overload).await.unwrap();
+    assert!(headers.contains_key("retry-after") && !headers.contains_key("connection"));
+    for path in ["/v1/auth/token/revoke", "/v1/sys/unseal"] {
+        assert_eq!(post(path, "{}").await.0, 200);
+    }
+    pipeline.slow.notify_one();
+    assert!(flood.join_all().await.iter().all(|queued| queued.0 == 200));
+}

@@ -14,6 +14,7 @@ pub(crate) mod mount_retention;
 pub(crate) mod outbound;
 pub(crate) mod request;
 mod shared_step;
+pub(crate) mod shedding;
 pub(crate) mod suspension;
 pub(crate) mod tenants;
 pub(crate) mod transactions;

@@ -2,7 +2,7 @@
 //! because its administrators can create any number of those.
 
 use holdfast_barrier::{Txn, TxnError};
-use holdfast_contract::{Incoming, namespaces};
+use holdfast_contract::namespaces;
 use holdfast_types::NamespaceId;
 use parking_lot::RwLock;
 use std::collections::BTreeSet;
@@ -56,11 +56,11 @@ impl KnownTenants {
         tenant
     }
 
-    pub(crate) fn of(&self, incoming: &Incoming) -> Tenant {
+    pub(crate) fn of(&self, namespace: &str, path: &str) -> Tenant {
         let known = self.0.read();
-        let tenant = match incoming.namespace.trim_matches('/') {
+        let tenant = match namespace.trim_matches('/') {
             _ if known.is_empty() => return Tenant::ROOT,
-            "" | "root" => Tenant::at(incoming.path.as_str()),
+            "" | "root" => Tenant::at(path),
             given => Tenant::at(given),
         };
         known.get(&tenant).copied().unwrap_or(Tenant::ROOT)

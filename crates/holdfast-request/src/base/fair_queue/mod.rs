@@ -4,12 +4,14 @@
 //! in rounds: one request of each per round. All lanes share one capacity, with the reserve of [`fits`]. When it is
 //! exceeded, the share that uses most loses the newest request of its busiest source. So a flood displaces only itself.
 
+use super::shedding::{BurstAllowance, LoadShedding};
 use super::tenants::{Tenant, fits};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 /// A client's network; `None` for the node's own work.
 type Source = Option<IpAddr>;
@@ -132,8 +134,7 @@ struct ShareLane {
     /// Only in lanes with a limit per source.
     running_by_source: BTreeMap<Source, usize>,
     round: u64,
-    /// Set from a timeout until nobody waits; see [`LaneTicket::time_out`].
-    length_max: Option<usize>,
+    shedding: Option<LoadShedding>,
     waiting: BTreeMap<LanePosition, LaneWaiter>,
     rounds_by_source: BTreeSet<(Source, u64)>,
 }
@@ -169,6 +170,9 @@ impl LaneState {
         let (turn, permits) = (self.grants, self.permits);
         let own = self.share(share);
         (own.running, own.turn) = (own.running + 1, turn);
+        if let Some(shedding) = &mut own.shedding {
+            shedding.note_served();
+        }
         if permits.per_source < permits.total {
             *own.running_by_source.entry(source).or_default() += 1;
         }
@@ -223,12 +227,37 @@ impl ShareLane {
             .is_none_or(|own| *own < permits.per_source)
     }
 
-    fn add(&mut self, waiter: LaneWaiter, arrival: u64) -> LanePosition {
-        let source = waiter.source;
+    /// The round of a source's last waiting request.
+    fn last_round(&self, source: Source) -> Option<u64> {
         let mut own = self
             .rounds_by_source
             .range((source, 0)..=(source, u64::MAX));
-        let round = own.next_back().map_or(0, |own| own.1).max(self.round) + 1;
+        own.next_back().map(|own| own.1)
+    }
+
+    fn next_round(&self, source: Source) -> u64 {
+        self.last_round(source).unwrap_or(0).max(self.round) + 1
+    }
+
+    fn sheds(&mut self, source: Source, burst: BurstAllowance) -> bool {
+        let Some((&(last_round, _), _)) = self.waiting.last_key_value() else {
+            self.shedding
+                .take_if(|it| it.recent_refusals(Instant::now()).is_none());
+            return false;
+        };
+        // A request that would overtake others is not of the busiest source.
+        let is_last = last_round <= self.next_round(source);
+        let (now, is_first) = (Instant::now(), self.last_round(source).is_none());
+        let shedding = self.shedding.get_or_insert(LoadShedding::new(now));
+        let is_shed = is_last && shedding.is_too_long(now, self.waiting.len(), is_first, burst);
+        if is_shed {
+            shedding.note_refusal(now);
+        }
+        is_shed
+    }
+
+    fn add(&mut self, waiter: LaneWaiter, arrival: u64) -> LanePosition {
+        let (source, round) = (waiter.source, self.next_round(waiter.source));
         self.rounds_by_source.insert((source, round));
         self.waiting.insert((round, arrival), waiter);
         (round, arrival)
@@ -237,7 +266,6 @@ impl ShareLane {
     fn remove(&mut self, position: LanePosition) -> Option<LaneWaiter> {
         let waiter = self.waiting.remove(&position)?;
         self.rounds_by_source.remove(&(waiter.source, position.0));
-        self.length_max.take_if(|_| self.waiting.is_empty());
         Some(waiter)
     }
 
@@ -291,6 +319,15 @@ impl<L: Ord + Copy> FairQueue<L> {
         self.0.lock().capacity = capacity;
     }
 
+    /// Whether to refuse a request without queueing it, because its share has overloaded the lane.
+    pub fn sheds(&self, name: L, share: QueueShare, source: Source, burst: BurstAllowance) -> bool {
+        let lanes = &mut self.0.lock().lanes;
+        let own = lanes
+            .get_mut(&name)
+            .and_then(|lane| lane.shares.get_mut(&share));
+        own.is_some_and(|own| own.sheds(source, burst))
+    }
+
     /// Asks for a permit. From now on, the lane has these `permits`.
     pub fn join(
         &self,
@@ -322,9 +359,6 @@ impl<L: Ord + Copy> FairQueue<L> {
                 table.arrivals,
             );
             table.used.add(share, weight);
-            if own.length_max.is_some_and(|max| own.waiting.len() > max) {
-                table.used.subtract(share, own.remove_last());
-            }
             table.make_room(share);
             LaneTicketState::Waiting(position, grant)
         };
@@ -390,15 +424,15 @@ impl<L: Ord> LaneTicket<L> {
         matches!(self.state, LaneTicketState::Running)
     }
 
-    /// Gives up after waiting too long. Its share thus queues more than can be served in time. Until none waits, it holds a
-    /// quarter as many requests, so that the others are refused at once instead of after the same wait.
-    pub fn time_out(self) {
+    /// Gives up because the queue is full or too slow. If that goes on, [`FairQueue::sheds`] refuses the share's excess.
+    pub fn give_up(self) {
         if let Some(lane) = self.table.lock().lanes.get_mut(&self.name)
             && let Some(own) = lane.shares.get_mut(&self.share)
-            && !own.waiting.is_empty()
         {
-            own.length_max
-                .get_or_insert((own.waiting.len() / 4).max(lane.permits.total));
+            let now = Instant::now();
+            own.shedding
+                .get_or_insert(LoadShedding::new(now))
+                .note_refusal(now);
         }
     }
 }
@@ -435,154 +469,4 @@ impl<L: Ord> Drop for LaneTicket<L> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use futures::FutureExt as _;
-
-    const ONE: LanePermits = LanePermits::shared(1);
-    const ROOT: QueueShare = QueueShare::General(Tenant::ROOT);
-
-    fn join(
-        queue: &FairQueue<char>,
-        lane: char,
-        permits: LanePermits,
-        source: u8,
-    ) -> LaneTicket<char> {
-        queue.join(lane, permits, ROOT, Some([10, 0, 0, source].into()), 1)
-    }
-
-    /// A letter for each: granted, waiting or refused.
-    fn states(tickets: &mut [LaneTicket<char>]) -> String {
-        let state = |ticket: &mut LaneTicket<_>| match ticket.is_granted().now_or_never() {
-            Some(true) => 'g',
-            None => 'w',
-            Some(false) => 'r',
-        };
-        tickets.iter_mut().map(state).collect()
-    }
-
-    #[test]
-    fn sources_take_turns() {
-        let queue = FairQueue::new(10);
-        let mut tickets = Vec::from([1, 1, 1, 1, 2, 2].map(|from| join(&queue, 'a', ONE, from)));
-        for expected in ["gwwwww", "gwwww", "wwgw", "gww", "wg", "g"] {
-            assert_eq!(states(&mut tickets), expected);
-            drop(tickets.remove(expected.find('g').unwrap()));
-        }
-    }
-
-    #[test]
-    fn full_queue_refuses_the_flood_and_not_other_sources_or_lanes() {
-        let queue = FairQueue::new(4);
-        let mut flood = [1; 6].map(|from| join(&queue, 'a', ONE, from));
-        assert_eq!(states(&mut flood), "gwwwwr");
-        let others = [('a', 2), ('b', 1), ('b', 1)];
-        let mut others = others.map(|(lane, from)| join(&queue, lane, ONE, from));
-        assert_eq!(states(&mut others), "wgw");
-        assert_eq!(states(&mut flood), "gwwrrr");
-        // Some are dropped before they notice their permits.
-        drop((flood, others));
-        let table = queue.0.lock();
-        assert!(table.used.by_share.is_empty() && table.lanes.is_empty());
-    }
-
-    #[test]
-    fn timeout_shortens_a_lane_until_it_is_empty() {
-        let queue = FairQueue::new(100);
-        let arrive = |from| join(&queue, 'a', ONE, from);
-        let mut tickets = Vec::from([1; 9].map(arrive));
-        tickets.remove(1).time_out();
-        tickets.truncate(2);
-        tickets.extend([1, 1].map(arrive));
-        assert_eq!(states(&mut tickets), "gwwr");
-        tickets.push(arrive(2));
-        assert_eq!(states(&mut tickets), "gwrrw");
-        tickets.truncate(1);
-        tickets.extend([1; 4].map(arrive));
-        assert_eq!(states(&mut tickets), "gwwww");
-        assert_eq!(queue.0.lock().used.total, 4);
-    }
-
-    #[test]
-    fn source_at_its_limit_leaves_permits_to_others() {
-        let queue = FairQueue::new(10);
-        let permits = LanePermits {
-            total: 2,
-            per_source: 1,
-            has_reserve: false,
-        };
-        let mut tickets = Vec::from([1, 1, 2, 3].map(|from| join(&queue, 'a', permits, from)));
-        assert_eq!(states(&mut tickets), "gwgw");
-        drop(tickets.remove(2));
-        assert_eq!(states(&mut tickets), "gwg");
-    }
-
-    #[test]
-    fn added_permits_go_to_those_that_wait() {
-        let queue = FairQueue::new(10);
-        let mut tickets =
-            [1, 1, 1, 3].map(|total| join(&queue, 'a', LanePermits::shared(total), 1));
-        assert_eq!(states(&mut tickets), "gggw");
-    }
-
-    #[test]
-    fn tenants_behind_one_address_take_turns_and_share_a_reserve() {
-        let queue = FairQueue::new(4);
-        let arrive = |path| queue.join('a', ONE, QueueShare::General(Tenant::at(path)), None, 1);
-        let mut tickets = Vec::from(["a", "a/1", "a/2", "a/3", "a/4", "b", "c", ""].map(arrive));
-        assert_eq!(states(&mut tickets), "gwwwrgwg");
-        tickets.pop();
-        drop(tickets.remove(5));
-        assert_eq!(states(&mut tickets), "gwwwrg");
-    }
-
-    #[test]
-    fn hung_tenants_leave_seats_to_others() {
-        let (queue, mut seats) = (FairQueue::<char>::new(256), Vec::new());
-        let mut hang = |share| {
-            let before = seats.len();
-            seats.extend(std::iter::from_fn(|| queue.seat(share, 1)));
-            seats.len() - before
-        };
-        let taken: Vec<_> = (0..100)
-            .map(|name| hang(QueueShare::General(Tenant::at(&name.to_string()))))
-            .collect();
-        assert_eq!(taken[..3], [256, 32, 16]);
-        let first = Tenant::at("0");
-        assert_eq!(
-            [
-                ROOT,
-                QueueShare::Computation(first),
-                QueueShare::Revocation(first)
-            ]
-            .map(hang),
-            [32, 16, 8]
-        );
-    }
-
-    #[test]
-    fn all_shares_of_one_tenant_leave_seats_to_another() {
-        let (queue, noisy) = (FairQueue::<char>::new(256), Tenant::at("a"));
-        let shares = [
-            QueueShare::General,
-            QueueShare::Revocation,
-            QueueShare::Computation,
-        ];
-        let _seats = shares
-            .map(|share| std::iter::from_fn(|| queue.seat(share(noisy), 1)).collect::<Vec<_>>());
-        assert!(
-            queue
-                .seat(QueueShare::General(Tenant::at("b")), 16)
-                .is_some()
-        );
-    }
-
-    #[test]
-    fn seats_count_toward_the_capacity() {
-        let queue = FairQueue::<char>::new(4);
-        let seat = queue.seat(ROOT, 4).unwrap();
-        assert!(queue.seat(ROOT, 1).is_none());
-        drop(seat);
-        assert!(queue.seat(ROOT, 1).is_some());
-    }
-}
+mod tests;
