@@ -1,7 +1,9 @@
-//! What logins, policies and audit cost: 64 clients on a three-node Holdfast cluster, all phases in one run.
+//! What logins and policies cost: 64 clients on a three-node Holdfast cluster, all phases in one run.
 
 use crate::load;
+use crate::programs::BenchPlan;
 use crate::report::{Latency, progress};
+use crate::results::{BenchResults, turns};
 use anyhow::ensure;
 use holdfast_tests::{Cluster, Http};
 use serde_json::{Value, json};
@@ -12,9 +14,6 @@ const CLIENTS: usize = 64;
 const POLICIES: usize = 20;
 /// Number of secrets.
 const KEYS: u64 = 500;
-
-/// A phase: its name and result.
-pub(crate) type Rows = Vec<(&'static str, Latency)>;
 
 /// A request of a phase, by the request's number.
 pub(crate) type Request = fn(u64, &Value) -> (&'static str, String, Option<Value>);
@@ -37,7 +36,7 @@ fn lookup(_: u64, _: &Value) -> (&'static str, String, Option<Value>) {
     ("GET", "auth/token/lookup-self".to_owned(), None)
 }
 
-pub(crate) async fn measure(span: Duration) -> anyhow::Result<Rows> {
+pub(crate) async fn measure(plan: &BenchPlan, results: &mut BenchResults) -> anyhow::Result<()> {
     let cluster = Cluster::ready_for_load(3).await;
     let root: Vec<Http> = (1..=3).map(|id| cluster.root(id)).collect();
     let credentials = service(&root[0]).await?;
@@ -48,36 +47,33 @@ pub(crate) async fn measure(span: Duration) -> anyhow::Result<Rows> {
         let (_, path, body) = write(key, &Value::Null);
         post(&root[0], &path, body.unwrap_or_default()).await?;
     }
-    let mut rows = Rows::new();
-    let phases: [(&'static str, &[Http], Request); 6] = [
-        ("KV read, root token", &root, read),
-        ("KV read, login with 20 policies", &service, read),
-        ("KV write, root token", &root, write),
-        ("KV write, login with 20 policies", &service, write),
-        ("token lookup", &service, lookup),
-        ("AppRole login", &service, login),
+    let phases: [(&str, Request); 4] = [
+        ("KV read", read),
+        ("KV write", write),
+        ("Token lookup", lookup),
+        ("AppRole login", login),
     ];
-    for (name, nodes, request) in phases {
-        rows.push((name, phase(nodes, request, &credentials, span).await));
-    }
-    let file = json!({ "type": "file", "options": { "file_path": "audit.log" } });
-    post(&root[0], "sys/audit/file", file).await?;
-    for (name, request) in [
-        ("KV read, audited to a file", read as Request),
-        ("KV write, audited to a file", write),
-    ] {
-        rows.push((name, phase(&service, request, &credentials, span).await));
-    }
-    progress("logins, policies and audit measured");
-    Ok(rows)
+    run_rounds(plan, &service, &phases, &credentials, results).await;
+    Ok(())
 }
 
-pub(crate) async fn phase(
+pub(crate) async fn run_rounds(
+    plan: &BenchPlan,
     nodes: &[Http],
-    request: Request,
-    credentials: &Value,
-    span: Duration,
-) -> Latency {
+    phases: &[(&str, Request)],
+    input: &Value,
+    results: &mut BenchResults,
+) {
+    for round in 0..plan.rounds {
+        for (name, request) in turns(round, phases.len()).map(|at| phases[at]) {
+            progress(name);
+            let measured = phase(nodes, request, input, plan.span).await;
+            results.table("Engines").add(name, &measured.cells());
+        }
+    }
+}
+
+async fn phase(nodes: &[Http], request: Request, credentials: &Value, span: Duration) -> Latency {
     let (nodes, credentials) = (nodes.to_vec(), credentials.clone());
     load::run(CLIENTS, span, move |client, n| {
         let node = nodes[client % nodes.len()].clone();
@@ -108,7 +104,7 @@ async fn service(root: &Http) -> anyhow::Result<Value> {
         names.push(name);
     }
     post(root, "sys/auth/approle", json!({ "type": "approle" })).await?;
-    let role = json!({ "token_policies": names, "token_ttl": "10m" });
+    let role = json!({ "token_policies": names, "token_ttl": "24h" });
     post(root, "auth/approle/role/app", role).await?;
     let id = root.get("auth/approle/role/app/role-id").await.body;
     let secret = post(root, "auth/approle/role/app/secret-id", json!({})).await?;

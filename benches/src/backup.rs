@@ -5,6 +5,7 @@ use crate::kv::Kv;
 use crate::load;
 use crate::migrate::Run;
 use crate::report::progress;
+use crate::results::{BenchResults, ResultTable};
 use crate::scale::{FILL_CLIENTS, peak_mib, send_all};
 use crate::store::Store as _;
 use anyhow::{Context, ensure};
@@ -19,43 +20,44 @@ const SCHEDULE: &str = "sys/storage/raft/snapshot-auto/config/main";
 const ROUNDS: u32 = 40;
 const IDLE_MINUTES: u32 = 5;
 
-/// What was measured, and its value.
-pub(crate) type BackupFigures = Vec<(String, f64)>;
-
-pub(crate) async fn measure_cost(span: Duration) -> anyhow::Result<BackupFigures> {
-    let (s3, mut figures) = (Seaweed::start(Path::new("weed")).await?, Vec::new());
-    for (name, destination) in [("a directory", json!({})), ("S3", s3.schedule("cost"))] {
-        let logarithms = cost(destination, span).await?.into_iter().map(f64::ln);
-        let mean = logarithms.clone().sum::<f64>() / f64::from(ROUNDS);
-        let squares: f64 = logarithms.map(|one| (one - mean).powi(2)).sum();
-        let error = (squares / f64::from(ROUNDS * (ROUNDS - 1))).sqrt();
-        figures.extend([
-            (
-                format!("Writes with a backup to {name} ÷ without, geometric mean"),
-                mean.exp(),
-            ),
-            ("Its standard error".to_owned(), error * mean.exp()),
-        ]);
+pub(crate) async fn measure_cost(span: Duration, results: &mut BenchResults) -> anyhow::Result<()> {
+    let s3 = Seaweed::start(Path::new("weed")).await?;
+    for (name, destination) in [("A directory", json!({})), ("S3", s3.schedule("cost"))] {
+        for ratio in cost(destination, span).await? {
+            results
+                .table("Cost of a backup")
+                .add(name, &[("Writes with it ÷ without", ratio)]);
+        }
         progress("cost measured");
     }
-    Ok(figures)
+    Ok(())
 }
 
-pub(crate) async fn measure(transactions: u64, span: Duration) -> anyhow::Result<BackupFigures> {
-    let (s3, mut figures) = (Seaweed::start(Path::new("weed")).await?, Vec::new());
+pub(crate) async fn measure(
+    transactions: u64,
+    span: Duration,
+    results: &mut BenchResults,
+) -> anyhow::Result<()> {
+    let (s3, title) = (
+        Seaweed::start(Path::new("weed")).await?,
+        "Continuous backup",
+    );
     let busy = async {
         for delay_ms in [0, 500, 1000, 2000, 4000] {
-            figures.push((
-                format!("RPO in seconds, if all nodes are lost {delay_ms} ms after the leader"),
-                rpo(&s3, delay_ms, span).await?,
-            ));
+            let seconds = rpo(&s3, delay_ms, span).await?;
+            results
+                .table(title)
+                .add("RPO in seconds", &[("Result", seconds)]);
         }
         progress("RPO measured");
-        restore(&s3, transactions, &mut figures).await
+        restore(&s3, transactions, results.table("Restore")).await
     };
     let (objects, ()) = tokio::try_join!(idle(), busy)?;
-    figures.push(("Objects per minute of an idle cluster".to_owned(), objects));
-    Ok(figures)
+    results.table(title).add(
+        "Objects per minute of an idle cluster",
+        &[("Result", objects)],
+    );
+    Ok(())
 }
 
 /// The writes per second of 64 clients.
@@ -140,11 +142,7 @@ async fn rpo(s3: &Seaweed, delay_ms: u64, span: Duration) -> anyhow::Result<f64>
 }
 
 /// Each transaction writes a new secret, so a snapshot at the end has about as many bytes as the segments.
-async fn restore(
-    s3: &Seaweed,
-    transactions: u64,
-    figures: &mut BackupFigures,
-) -> anyhow::Result<()> {
+async fn restore(s3: &Seaweed, transactions: u64, table: &mut ResultTable) -> anyhow::Result<()> {
     let cluster = Cluster::configured_for_load(3).made_ready().await;
     cluster.back_up_continuously(s3.schedule("restore")).await?;
     send_all(&cluster, FILL_CLIENTS, 0..transactions, |n| {
@@ -173,11 +171,10 @@ async fn restore(
         ])
         .await?;
     drop(cluster);
-    let mut times = Vec::new();
     for (name, source, shown) in [
-        ("a snapshot", &[file.as_str()][..], saved),
+        ("A snapshot", &[file.as_str()][..], saved),
         (
-            "a base and its segments",
+            "A base and its segments",
             &[location, "--at=latest"],
             bundle,
         ),
@@ -187,19 +184,14 @@ async fn restore(
             "{name} with {transactions} transactions, {} MiB",
             shown["bytes"].as_u64().unwrap_or(0) >> 20
         );
-        figures.extend([
-            (format!("Seconds to restore {what}"), run.seconds),
-            ("Peak memory of the command, MiB".to_owned(), run.peak_mib),
-            (
-                "Peak memory of a node meanwhile, MiB".to_owned(),
-                peak_mib(&new)?,
-            ),
-        ]);
-        times.push(run.seconds);
+        table.add(
+            &what,
+            &[
+                ("Seconds", run.seconds),
+                ("Peak MiB of the command", run.peak_mib),
+                ("Of a node", peak_mib(&new)?),
+            ],
+        );
     }
-    figures.push((
-        "Time for the segments ÷ for the snapshot".to_owned(),
-        times[1] / times[0],
-    ));
     Ok(())
 }

@@ -1,28 +1,35 @@
 //! The command line, and which parts it runs.
 
-use crate::compare::{self, Peers};
-use crate::report::{Figures, progress};
+use crate::programs::{BenchPlan, processors, version};
+use crate::results::BenchResults;
 use crate::{
-    access, backup, chart, disk, engines, failover, growth, migrate, read_leases, report, scale,
-    stampede, store,
+    access, backup, compare, disk, engines, failover, growth, instructions, migrate, pages,
+    regions, scale, stampede, store,
 };
 use clap::{Parser, ValueEnum};
-use std::path::PathBuf;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Benchmark a Holdfast cluster next to etcd, Vault and the disk's sync rate.
 #[derive(Parser)]
 struct Args {
     /// Measure only this part.
-    #[arg(long, value_name = "PART")]
+    #[arg(long, value_name = "PART", default_values = ["kv", "engines", "failover"])]
     only: Vec<Part>,
     /// Measure key-value load only with this number of clients.
     #[arg(long, value_name = "COUNT")]
     clients: Option<usize>,
-    /// Duration of each load phase in seconds. Those with 64 or more clients that write 256 bytes
-    /// go on until 60,000 writes.
+    /// Duration of each load phase in seconds. That of 64 clients that write 256 bytes goes on until 60,000 writes.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=3600))]
     seconds: u64,
+    /// Number of rounds, of which the tables show the median and the range.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
+    rounds: u32,
+    /// An earlier build of Holdfast to compare with, in the parts `kv`, `overload` and `instructions`.
+    #[arg(long, value_name = "PATH", value_parser = program)]
+    previous: Option<PathBuf>,
     /// Number of leader kills, and of leadership transfers of each kind, to measure.
     #[arg(long, default_value_t = 10)]
     kills: usize,
@@ -52,9 +59,12 @@ struct Args {
     /// Write the results as JSON to this file.
     #[arg(long)]
     json: Option<PathBuf>,
-    /// Write RESULTS.md and a chart into this directory.
+    /// Write RESULTS.md into this directory.
     #[arg(long, value_name = "DIRECTORY")]
     save: Option<PathBuf>,
+    /// Replace the measured tables in benches/results.json, and the figures in the manual.
+    #[arg(long, conflicts_with_all = ["clients", "rounds", "without_etcd", "without_vault"])]
+    publish: bool,
 }
 
 /// A part of the measurements.
@@ -62,24 +72,34 @@ struct Args {
 enum Part {
     /// Reads and writes beside etcd and Vault.
     Kv,
-    /// Logins, policies, audit and secrets engines.
+    /// Logins, policies and secrets engines.
     Engines,
-    /// Failover, leadership transfer and idle memory.
+    /// Failover and leadership transfer.
     Failover,
-    /// Reads and writes with and without read leases, beside etcd. Runs only if it is named.
+    /// Reads and writes with and without read leases.
     ReadLeases,
-    /// 10,000 workloads that start together and one hot secret, beside Vault, and overload. Runs only if it is named.
+    /// 10,000 workloads that start together and one hot secret, beside Vault.
     Stampede,
-    /// What many secrets, leases, mounts and policies cost. Takes long, so it runs only if it is named.
+    /// Three times the load that the nodes can serve.
+    Overload,
+    /// A quiet tenant beside one that floods a node.
+    Neighbor,
+    /// Instructions per request. Needs Valgrind.
+    Instructions,
+    /// Latency and failover in three regions. Needs the chaos harness.
+    Regions,
+    /// What many secrets, leases, mounts and policies cost.
     Growth,
-    /// New nodes, restarts and snapshots with many secrets. Runs only if it is named.
+    /// New nodes, restarts and snapshots with many secrets.
     Scale,
-    /// Continuous backup: its RPO, and the restore of `--secrets` transactions. Runs only if it is named.
+    /// Continuous backup: its RPO, and the restore of `--secrets` transactions.
     Backup,
-    /// Write throughput with and without a continuous backup. Runs only if it is named.
+    /// Write throughput with and without a continuous backup.
     BackupCost,
-    /// `holdfast migrate` with many secrets and tokens. Runs only if it is named.
+    /// `holdfast migrate` with many secrets and tokens.
     Migrate,
+    /// With `--publish`, only rewrites the manual.
+    Nothing,
 }
 
 /// A name to look up in `PATH`, or a path. That is made absolute, because the peers run in directories of their own.
@@ -94,65 +114,88 @@ fn program(text: &str) -> std::io::Result<PathBuf> {
 /// Runs the parts that the arguments name.
 pub(crate) async fn run() -> anyhow::Result<()> {
     let args = Args::parse();
-    let span = Duration::from_secs(args.seconds);
-    let runs = |part| match &args.only[..] {
-        [] => matches!(part, Part::Kv | Part::Engines | Part::Failover),
-        only => only.contains(&part),
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: maximum,
+            maximum,
+        },
+    )?;
+    let mut all = BenchResults::default();
+    // Each part is written at once, so that a failure of the next one does not lose it.
+    for &part in &args.only {
+        let mut results = BenchResults::default();
+        Box::pin(measure(part, &args, &mut results)).await?;
+        if part != Part::Nothing {
+            let binary = holdfast_tests::binary();
+            let profile = binary
+                .parent()
+                .and_then(Path::file_name)
+                .unwrap_or_default();
+            results.measured_with(&format!(
+                "{}, {}; {}",
+                version(&binary)?,
+                profile.display(),
+                processors()?
+            ));
+        }
+        let _closed = std::io::stdout().write_all(results.markdown().as_bytes());
+        all.update(&results);
+        if let Some(path) = &args.json {
+            std::fs::write(path, serde_json::to_string_pretty(&all)?)?;
+        }
+        if let Some(directory) = &args.save {
+            std::fs::create_dir_all(directory)?;
+            std::fs::write(directory.join("RESULTS.md"), all.markdown())?;
+        }
+        if args.publish {
+            pages::publish(Path::new("."), &results)?;
+        }
+    }
+    Ok(())
+}
+
+async fn measure(part: Part, args: &Args, results: &mut BenchResults) -> anyhow::Result<()> {
+    let (span, phases) = (
+        Duration::from_secs(args.seconds),
+        store::phases(args.clients),
+    );
+    let plan = &BenchPlan {
+        rounds: args.rounds,
+        span,
+        previous: args.previous.clone(),
+        etcd: (!args.without_etcd).then(|| args.etcd.clone()),
+        vault: (!args.without_vault).then(|| args.vault.clone()),
     };
-    let mut figures = Figures::default();
-    if runs(Part::Kv) {
-        figures.disk = Some(disk::measure(span)?);
-        progress("disk measured");
-        let peers = Peers {
-            etcd: (!args.without_etcd).then_some(&args.etcd),
-            vault: (!args.without_vault).then_some(&args.vault),
-        };
-        figures.set_systems(compare::measure(store::phases(args.clients), &peers, span).await?);
-    }
-    if runs(Part::Engines) {
-        figures.engines = access::measure(span).await?;
-        figures.engines.extend(engines::measure(span).await?);
-    }
-    if runs(Part::Failover) {
-        let (process, failover) = failover::measure(args.kills).await?;
-        (figures.process, figures.failover) = (Some(process), failover);
-        figures.switchovers = failover::switchovers(args.kills).await?;
-    }
-    if runs(Part::ReadLeases) {
-        let etcd = (!args.without_etcd).then_some(args.etcd.as_path());
-        figures.read_leases = read_leases::measure(store::phases(args.clients), etcd, span).await?;
-    }
-    if runs(Part::Stampede) {
-        let vault = (!args.without_vault).then_some(args.vault.as_path());
-        figures.stampede = Some(stampede::measure(vault, span).await?);
-    }
-    if runs(Part::Growth) {
-        figures.growth = growth::measure(args.secrets, args.leases, args.mounts, span).await?;
-    }
-    if runs(Part::Scale) {
-        figures.scale = Some(scale::measure(args.secrets).await?);
-    }
-    if runs(Part::Backup) {
-        figures.backup = Box::pin(backup::measure(args.secrets, span)).await?;
-    }
-    if runs(Part::BackupCost) {
-        figures
-            .backup
-            .extend(Box::pin(backup::measure_cost(span)).await?);
-    }
-    if runs(Part::Migrate) {
-        figures.migrations = migrate::measure(&args.vault, &args.migrate).await?;
-    }
-    let text = report::markdown(&figures);
-    report::print(&text);
-    if let Some(path) = args.json {
-        std::fs::write(path, serde_json::to_string_pretty(&figures)?)?;
-    }
-    if let Some(directory) = args.save {
-        std::fs::create_dir_all(&directory)?;
-        let chart = chart::throughput(&figures);
-        std::fs::write(directory.join("throughput.svg"), chart)?;
-        std::fs::write(directory.join("RESULTS.md"), report::file(&text))?;
+    match part {
+        Part::Kv => {
+            let syncs = disk::measure(span)?.per_second;
+            compare::measure(plan, &phases, results).await?;
+            results.measured_with(&format!("{syncs:.0} syncs/s"));
+        }
+        Part::Engines => {
+            access::measure(plan, results).await?;
+            engines::measure(plan, results).await?;
+        }
+        Part::Failover => {
+            failover::measure(args.kills, results).await;
+            failover::switchovers(args.kills, results).await;
+        }
+        Part::ReadLeases => compare::measure_read_leases(plan, &phases, results).await?,
+        Part::Stampede => stampede::measure(plan, results).await?,
+        Part::Overload => stampede::overload::measure(plan, results).await?,
+        Part::Neighbor => stampede::neighbor::measure(plan, results).await?,
+        Part::Instructions => instructions::measure(plan, results).await?,
+        Part::Regions => regions::measure(results)?,
+        Part::Growth => {
+            growth::measure(args.secrets, args.leases, args.mounts, span, results).await?
+        }
+        Part::Scale => scale::measure(args.secrets, results).await?,
+        Part::Backup => backup::measure(args.secrets, span, results).await?,
+        Part::BackupCost => backup::measure_cost(span, results).await?,
+        Part::Migrate => migrate::measure(&args.vault, &args.migrate, results).await?,
+        Part::Nothing => {}
     }
     Ok(())
 }

@@ -1,7 +1,9 @@
 //! Secrets engines: 64 clients on a three-node Holdfast cluster, all phases in one run.
 
-use crate::access::{Request, Rows, phase, post};
+use crate::access::{Request, post, run_rounds};
+use crate::programs::BenchPlan;
 use crate::report::progress;
+use crate::results::BenchResults;
 use holdfast_tests::{Cluster, Http, Process, free_port, until};
 use serde_json::{Value, json};
 use std::process::{Command, Stdio};
@@ -32,27 +34,23 @@ fn account(_: u64, _: &Value) -> (&'static str, String, Option<Value>) {
     ("GET", "database/creds/app".to_owned(), None)
 }
 
-pub(crate) async fn measure(span: Duration) -> anyhow::Result<Rows> {
+pub(crate) async fn measure(plan: &BenchPlan, results: &mut BenchResults) -> anyhow::Result<()> {
     let cluster = Cluster::ready_for_load(3).await;
     let root: Vec<Http> = (1..=3).map(|id| cluster.root(id)).collect();
     let signature = set_up(&root[0]).await?;
     let mut phases: Vec<(&'static str, Request)> = vec![
-        ("transit encrypt, AES-GCM", encrypt),
-        ("transit sign, Ed25519", sign),
-        ("transit verify, Ed25519", verify),
-        ("pki issue, ECDSA P-256", issue),
+        ("Transit encrypt, AES-GCM", encrypt),
+        ("Transit sign, Ed25519", sign),
+        ("Transit verify, Ed25519", verify),
+        ("PKI issue, ECDSA P-256", issue),
     ];
     let redis = Redis::start().await;
     if let Some(redis) = &redis {
         redis.configure(&root[0]).await?;
-        phases.push(("database account, Redis", account));
+        phases.push(("Dynamic credentials, Redis", account));
     }
-    let mut rows = Rows::new();
-    for (name, request) in phases {
-        rows.push((name, phase(&root, request, &signature, span).await));
-    }
-    progress("secrets engines measured");
-    Ok(rows)
+    run_rounds(plan, &root, &phases, &signature, results).await;
+    Ok(())
 }
 
 /// Creates keys and a certificate authority. Returns a signature to verify.

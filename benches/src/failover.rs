@@ -1,35 +1,32 @@
-//! Measures start time, idle memory, the time without writes after the leader is killed, and how long writers wait when
+//! Measures start time, the time without writes after the leader is killed, and how long writers wait when
 //! leadership moves as planned.
 
 use crate::load;
-use crate::report::{Latency, Process, progress};
+use crate::report::progress;
+use crate::results::BenchResults;
 use holdfast_tests::{Cluster, until};
 use serde_json::json;
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// Kills the leader repeatedly. Returns process figures and, for each kill, the milliseconds until the first
-/// acknowledged write through another node.
-pub(crate) async fn measure(kills: usize) -> anyhow::Result<(Process, Vec<f64>)> {
+const TITLE: &str = "Failover";
+
+/// Kills the leader repeatedly.
+pub(crate) async fn measure(kills: usize, results: &mut BenchResults) {
     let mut cluster = Cluster::configured(3).with_lan_timing().made_ready().await;
-    let mut idle_mib: f64 = 0.0;
-    for node in &cluster.nodes {
-        idle_mib = idle_mib.max(resident_mib(node.pid(), "VmRSS")?);
-    }
-    let (mut starts, mut gaps) = (Vec::new(), Vec::new());
     for round in 0..kills {
         let kill = kill_leader(&mut cluster, round).await;
-        gaps.push(kill.gap_ms);
-        starts.push(kill.start_ms);
+        let table = results.table(TITLE);
+        table.add(
+            "From a kill of the leader to the next write",
+            &[("ms", kill.gap_ms)],
+        );
+        table.add(
+            "From a start to the first response",
+            &[("ms", kill.start_ms)],
+        );
         progress(&format!("leader kill {} of {kills} measured", round + 1));
     }
-    starts.sort_unstable_by(f64::total_cmp);
-    let start_ms = starts.get(starts.len() / 2).copied().unwrap_or_default();
-    Ok((Process { idle_mib, start_ms }, gaps))
 }
-
-/// The writes during planned switchovers, by what moved the leader.
-pub(crate) type Switchovers = BTreeMap<&'static str, Vec<Latency>>;
 
 /// Number of writers, spread over the nodes that do not lead at first.
 const WRITERS: usize = 8;
@@ -37,9 +34,8 @@ const WRITERS: usize = 8;
 const LOAD: Duration = Duration::from_secs(2);
 
 /// Moves leadership repeatedly while clients write through the other nodes: by command, and by stopping the leader.
-pub(crate) async fn switchovers(count: usize) -> anyhow::Result<Switchovers> {
+pub(crate) async fn switchovers(count: usize, results: &mut BenchResults) {
     let mut cluster = Cluster::configured(3).with_lan_timing().made_ready().await;
-    let mut measured = Switchovers::new();
     for round in 0..count * 2 {
         let leader = cluster.leader().await;
         let others: Vec<_> = cluster.followers().await;
@@ -78,14 +74,16 @@ pub(crate) async fn switchovers(count: usize) -> anyhow::Result<Switchovers> {
         } else {
             "operator step-down"
         };
-        measured.entry(name).or_default().push(writes);
+        results.table(TITLE).add(
+            &format!("Longest write during {name}"),
+            &[("ms", writes.longest_ms), ("Failed", writes.failed)],
+        );
         progress(&format!(
             "switchover {} of {} measured",
             round + 1,
             count * 2
         ));
     }
-    Ok(measured)
 }
 
 /// What one kill of the leader cost, in milliseconds.

@@ -5,45 +5,25 @@ use crate::access::post;
 use crate::compare::largest_mib;
 use crate::failover::kill_leader;
 use crate::kv::Kv;
-use crate::report::{Latency, progress};
+use crate::report::progress;
+use crate::results::BenchResults;
 use crate::scale::{FILL_CLIENTS, send_all, serving};
 use crate::store::{Data, Kind, Loaded, Phase, Store as _};
 use anyhow::ensure;
 use holdfast_tests::{Cluster, Node};
-use serde::Serialize;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
 /// Leaders killed at each step.
 const KILLS: usize = 3;
-const CLIENTS: usize = 64;
-
-/// Figures with this many of something.
-#[derive(Serialize)]
-pub(crate) struct Step {
-    pub(crate) what: &'static str,
-    pub(crate) count: u64,
-    pub(crate) read: Latency,
-    pub(crate) write: Latency,
-    /// Resident memory of a node after the load; the maximum of three nodes.
-    pub(crate) loaded_mib: f64,
-    /// Resident memory of a node after a restart; the maximum of three nodes.
-    pub(crate) idle_mib: f64,
-    /// Median time from the kill of the leader to the first acknowledged write, in milliseconds.
-    pub(crate) failover_ms: f64,
-    /// Longest time from the start of a stopped node until it answers reads, in milliseconds.
-    pub(crate) restart_ms: f64,
-    /// Time from the last key share until all nodes answer reads, in milliseconds.
-    pub(crate) unseal_ms: f64,
-}
 
 pub(crate) async fn measure(
     secrets: u64,
     leases: u64,
     mounts: u64,
     span: Duration,
-) -> anyhow::Result<Vec<Step>> {
-    let mut steps = Vec::new();
+    results: &mut BenchResults,
+) -> anyhow::Result<()> {
     for count in counts(secrets, &[100, 10, 1]) {
         let cluster = Cluster::ready_for_load(3).await;
         // So that every write drops a version in every step, without writing each secret eleven times.
@@ -53,22 +33,21 @@ pub(crate) async fn measure(
             json!({ "max_versions": 1 }),
         )
         .await?;
-        steps.push(
-            step(
-                cluster,
-                ("secrets", count),
-                span,
-                Data::STEADY.with_keys(count),
-            )
-            .await?,
-        );
+        step(
+            cluster,
+            ("secrets", count),
+            span,
+            Data::STEADY.with_keys(count),
+            results,
+        )
+        .await?;
     }
     for count in counts(leases, &[10, 1]) {
         let cluster = Cluster::ready_for_load(3).await;
         let login = service(&cluster).await?;
         let request = move |_| ("auth/approle/login".to_owned(), login.clone());
         send_all(&cluster, FILL_CLIENTS, 0..count, request).await?;
-        steps.push(step(cluster, ("leases", count), span, Data::STEADY).await?);
+        step(cluster, ("leases", count), span, Data::STEADY, results).await?;
     }
     for count in counts(mounts, &[10, 1]) {
         let cluster = Cluster::ready_for_load(3).await;
@@ -85,9 +64,16 @@ pub(crate) async fn measure(
         };
         progress(&format!("creating {count} policies"));
         send_all(&cluster, FILL_CLIENTS, 0..count, policy).await?;
-        steps.push(step(cluster, ("mounts and policies", count), span, Data::STEADY).await?);
+        step(
+            cluster,
+            ("mounts and policies", count),
+            span,
+            Data::STEADY,
+            results,
+        )
+        .await?;
     }
-    Ok(steps)
+    Ok(())
 }
 
 /// The sizes of the steps up to `largest`. There is none if it is 0.
@@ -114,16 +100,12 @@ async fn step(
     (what, count): (&'static str, u64),
     span: Duration,
     data: Data,
-) -> anyhow::Result<Step> {
+    results: &mut BenchResults,
+) -> anyhow::Result<()> {
     let cluster = &mut cluster;
-    let phase = |kind| Phase {
-        kind,
-        clients: CLIENTS,
-        bytes: 256,
-    };
     let mut store = Loaded::new(what, Kv::of_holdfast(cluster).await?, span, data);
-    let write = store.run(phase(Kind::Write)).await?;
-    let read = store.run(phase(Kind::Read)).await?;
+    let write = store.run(Phase::usual(Kind::Write)).await?;
+    let read = store.run(Phase::usual(Kind::Read)).await?;
     let loaded_mib = largest_mib(&store.store.processes())?;
     let mut gaps = Vec::new();
     for round in 0..KILLS {
@@ -151,15 +133,17 @@ async fn step(
         serving(cluster, id).await;
     }
     progress(&format!("{count} {what} measured"));
-    Ok(Step {
-        what,
-        count,
-        write,
-        read,
-        loaded_mib,
-        idle_mib,
-        restart_ms: restart.as_secs_f64() * 1000.0,
-        failover_ms: gaps[gaps.len() / 2],
-        unseal_ms: started.elapsed().as_secs_f64() * 1000.0,
-    })
+    let cells = [
+        ("Read, CPU µs", read.usage.cpu_us),
+        ("Write, CPU µs", write.usage.cpu_us),
+        ("MiB loaded", loaded_mib),
+        ("MiB idle", idle_mib),
+        ("Failover, ms", gaps[gaps.len() / 2]),
+        ("Restart, ms", restart.as_secs_f64() * 1000.0),
+        ("Unseal, ms", started.elapsed().as_secs_f64() * 1000.0),
+    ];
+    results
+        .table("Growth")
+        .add(&format!("{count} {what}"), &cells);
+    Ok(())
 }

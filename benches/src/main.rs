@@ -5,7 +5,6 @@
 
 mod access;
 mod backup;
-mod chart;
 mod command;
 mod compare;
 mod disk;
@@ -13,11 +12,15 @@ mod engines;
 mod etcd;
 mod failover;
 mod growth;
+mod instructions;
 mod kv;
 mod load;
 mod migrate;
-mod read_leases;
+mod pages;
+mod programs;
+mod regions;
 mod report;
+mod results;
 mod scale;
 mod stampede;
 mod store;

@@ -2,11 +2,11 @@
 
 use crate::failover::resident_mib;
 use crate::report::progress;
+use crate::results::BenchResults;
 use crate::scale::{FILL_CLIENTS, send_to};
 use crate::vault::Single;
 use anyhow::{Context as _, ensure};
 use holdfast_tests::{Cluster, binary};
-use serde::Serialize;
 use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -31,20 +31,7 @@ pub(crate) struct Options {
     fill_in: PathBuf,
 }
 
-/// The figures for one size.
-#[derive(Serialize)]
-pub(crate) struct Migration {
-    /// Number of secrets, and of tokens.
-    pub(crate) count: u32,
-    pub(crate) first: Run,
-    /// With the same snapshot, so that nothing changes.
-    pub(crate) repeated: Run,
-    /// Most resident memory of the server in both runs.
-    pub(crate) server_mib: f64,
-}
-
 /// One run of a command.
-#[derive(Serialize)]
 pub(crate) struct Run {
     pub(crate) seconds: f64,
     /// Most resident memory of the command.
@@ -52,12 +39,15 @@ pub(crate) struct Run {
 }
 
 /// Migrates each size into a new cluster of one node.
-pub(crate) async fn measure(vault: &Path, options: &Options) -> anyhow::Result<Vec<Migration>> {
+pub(crate) async fn measure(
+    vault: &Path,
+    options: &Options,
+    results: &mut BenchResults,
+) -> anyhow::Result<()> {
     let temporary = tempfile::tempdir()?;
     let directory = options.snapshots.as_deref().unwrap_or(temporary.path());
     fs::create_dir_all(directory)?;
     let directory = std::path::absolute(directory)?;
-    let mut figures = Vec::new();
     for &count in &options.sizes {
         let snapshot = directory.join(format!("vault-{count}.snap"));
         // Written last, so an incomplete snapshot is not reused.
@@ -75,14 +65,23 @@ pub(crate) async fn measure(vault: &Path, options: &Options) -> anyhow::Result<V
         let (repeated, moved) = run(&cluster, &snapshot, &share).await?;
         ensure!(moved == 0, "the repeated run moved {moved} items");
         progress(&format!("{count} secrets and tokens migrated"));
-        figures.push(Migration {
-            count,
-            first,
-            repeated,
-            server_mib: resident_mib(cluster.nodes[0].pid(), "VmHWM")?,
-        });
+        let cells = [
+            ("Seconds", first.seconds),
+            ("Repeated run", repeated.seconds),
+            (
+                "Peak MiB of the command",
+                first.peak_mib.max(repeated.peak_mib),
+            ),
+            (
+                "Of the node",
+                resident_mib(cluster.nodes[0].pid(), "VmHWM")?,
+            ),
+        ];
+        results
+            .table("Migration")
+            .add(&format!("{count} secrets"), &cells);
     }
-    Ok(figures)
+    Ok(())
 }
 
 async fn fill(source: &Single, count: u64) -> anyhow::Result<()> {

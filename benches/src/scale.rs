@@ -3,9 +3,9 @@
 use crate::access::post;
 use crate::failover::resident_mib;
 use crate::report::progress;
+use crate::results::{BenchResults, ResultTable};
 use anyhow::ensure;
 use holdfast_tests::{Cluster, Http, until};
-use serde::Serialize;
 use serde_json::{Value, json};
 use std::path::Path;
 use std::sync::Arc;
@@ -17,54 +17,29 @@ pub(crate) const FILL_CLIENTS: usize = 128;
 /// For operations on the whole state.
 const LONG: Duration = Duration::from_secs(1800);
 
-/// Figures with this many secrets.
-#[derive(Default, Serialize)]
-pub(crate) struct WithSecrets {
-    pub(crate) secrets: u64,
-    pub(crate) written_per_second: f64,
-    /// Time until a node without data has everything and answers reads, in seconds.
-    pub(crate) new_node_s: f64,
-    /// Time until a restarted node answers reads, in seconds.
-    pub(crate) restart_s: f64,
-    pub(crate) save_s: f64,
-    pub(crate) snapshot_mib: f64,
-    pub(crate) restore_s: f64,
-    /// Online: the preview of a full restore, and the restore of the mount to another path.
-    pub(crate) preview_s: f64,
-    pub(crate) mount_s: f64,
-    pub(crate) mount_peak_mib: f64,
-    /// Time to disable and undelete the mount, as a multiple of that for an empty one.
-    pub(crate) undelete_ratio: f64,
-    /// Most resident memory of a node while the snapshot was saved, and while it was restored.
-    pub(crate) save_peak_mib: f64,
-    pub(crate) restore_peak_mib: f64,
-}
-
 /// Measures a cluster with small KV version 2 secrets. Its third node is stopped while they are written.
-pub(crate) async fn measure(count: u64) -> anyhow::Result<WithSecrets> {
+pub(crate) async fn measure(count: u64, results: &mut BenchResults) -> anyhow::Result<()> {
     let mut cluster = Cluster::ready(3).await;
     let root = cluster.root(1);
     post(&root, "sys/mounts/large", json!({ "type": "kv-v2" })).await?;
     cluster.node(3).stop();
-    let mut figures = WithSecrets {
-        secrets: count,
-        ..WithSecrets::default()
-    };
+    let table = results.table("Whole state");
     let (_, took) = timed(send_all(&cluster, FILL_CLIENTS, 0..count, |n| {
         let path = format!("large/data/app{}/{}", n / 1000, n % 1000);
         (path, json!({ "data": { "v": "a small secret" } }))
     }))
     .await?;
-    #[expect(clippy::cast_precision_loss, reason = "counts far below 2^52")]
-    let per_second = count as f64 / took;
-    figures.written_per_second = per_second;
+    table.add(&format!("Writing {count} secrets"), &[("Seconds", took)]);
     progress("secrets written");
 
     let started = Instant::now();
     cluster.start(3).await;
     cluster.unseal(3).await;
     serving(&cluster, 3).await;
-    figures.new_node_s = started.elapsed().as_secs_f64();
+    table.add(
+        "A new node catches up",
+        &[("Seconds", started.elapsed().as_secs_f64())],
+    );
     progress("new node measured");
 
     cluster.node(3).stop();
@@ -72,15 +47,12 @@ pub(crate) async fn measure(count: u64) -> anyhow::Result<WithSecrets> {
     cluster.start(3).await;
     cluster.unseal(3).await;
     serving(&cluster, 3).await;
-    figures.restart_s = started.elapsed().as_secs_f64();
+    table.add("Restart", &[("Seconds", started.elapsed().as_secs_f64())]);
 
-    measure_snapshots(cluster, figures).await
+    measure_snapshots(cluster, table).await
 }
 
-async fn measure_snapshots(
-    mut cluster: Cluster,
-    mut figures: WithSecrets,
-) -> anyhow::Result<WithSecrets> {
+async fn measure_snapshots(mut cluster: Cluster, table: &mut ResultTable) -> anyhow::Result<()> {
     let (root, user) = (
         cluster.root(1),
         json!({ "password": "a long password", "token_policies": "op" }),
@@ -94,20 +66,36 @@ async fn measure_snapshots(
     .await?;
     post(&root, "auth/userpass/users/op", user.clone()).await?;
     let file = cluster.dir().join("state.snapshot");
-    forget_peaks(&cluster)?;
-    figures.save_s = snapshot(&cluster, &["save"], &file).await?;
-    figures.save_peak_mib = peak_mib(&cluster)?;
-    #[expect(clippy::cast_precision_loss, reason = "sizes far below 2^52")]
-    let bytes = std::fs::metadata(&file)?.len() as f64;
-    figures.snapshot_mib = bytes / 1024.0 / 1024.0;
-    progress("snapshot saved");
-    figures.preview_s = snapshot(&cluster, &["restore", "--dry-run"], &file).await?;
+    let mut run = async |cluster: &Cluster, row: &str, args: &[&str]| {
+        progress(row);
+        forget_peaks(cluster)?;
+        let seconds = snapshot(cluster, args, &file).await?;
+        table.add(
+            row,
+            &[
+                ("Seconds", seconds),
+                ("Peak MiB a node", peak_mib(cluster)?),
+            ],
+        );
+        anyhow::Ok(())
+    };
+    run(&cluster, "Saving a snapshot", &["save"]).await?;
+    run(
+        &cluster,
+        "Preview of its restore",
+        &["restore", "--dry-run"],
+    )
+    .await?;
     post(&root, "sys/mounts/empty", json!({ "type": "kv" })).await?;
-    figures.undelete_ratio = undelete_s(&root, "large").await? / undelete_s(&root, "empty").await?;
-    forget_peaks(&cluster)?;
-    figures.restore_s = snapshot(&cluster, &["restore", "--yes"], &file).await?;
-    figures.restore_peak_mib = peak_mib(&cluster)?;
-    progress("snapshot restored");
+    let (large, empty) = (
+        undelete_s(&root, "large").await?,
+        undelete_s(&root, "empty").await?,
+    );
+    let row = format!(
+        "Restore of its {} MiB",
+        std::fs::metadata(&file)?.len() >> 20
+    );
+    run(&cluster, &row, &["restore", "--yes"]).await?;
     cluster.wait_for_sealed_nodes(&[1, 2, 3]).await;
     cluster.unseal(1).await;
     let login = cluster.http(1).post("auth/userpass/login/op", user).await;
@@ -115,15 +103,15 @@ async fn measure_snapshots(
         .as_str()
         .unwrap_or_default()
         .clone_into(&mut cluster.keys.root_token);
-    forget_peaks(&cluster)?;
-    figures.mount_s = snapshot(
+    run(
         &cluster,
+        "Restore of the mount",
         &["restore", "--mount=large", "--to=copy", "--yes"],
-        &file,
     )
     .await?;
-    figures.mount_peak_mib = peak_mib(&cluster)?;
-    Ok(figures)
+    table.add("Disabling and undeleting the mount", &[("Seconds", large)]);
+    table.add("The same for an empty mount", &[("Seconds", empty)]);
+    Ok(())
 }
 
 /// The median time to disable and undelete a mount.

@@ -4,7 +4,7 @@ use crate::load;
 use crate::report::{Latency, progress};
 use crate::usage::Usage;
 use futures::{StreamExt as _, stream};
-use serde::Serialize;
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,10 +12,8 @@ use std::time::Duration;
 const FILLERS: usize = 128;
 /// Sizes of values in bytes.
 const SIZES: [usize; 2] = [256, 4096];
-/// Numbers of clients with small values.
-const CLIENTS: [usize; 4] = [1, 16, 64, 256];
-/// Number of clients with large values.
-const CLIENTS_LARGE: [usize; 1] = [64];
+/// Numbers of clients with small values. Other phases have the second.
+const CLIENTS: [usize; 3] = [1, 64, 256];
 
 /// What a store gets to write.
 #[derive(Clone, Copy)]
@@ -23,7 +21,7 @@ pub(crate) struct Data {
     pub(crate) keys: u64,
     /// Number of small values that are written before the first phase, if that is more than one for each key.
     first_writes: u64,
-    /// Number of writes for which a phase with many clients and small values is extended.
+    /// Number of writes for which the usual phase is extended.
     phase_writes: u64,
 }
 
@@ -60,8 +58,7 @@ pub(crate) trait Store: Clone + Send + Sync + 'static {
 }
 
 /// What the clients do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Write,
     Read,
@@ -70,44 +67,69 @@ pub(crate) enum Kind {
 }
 
 /// One load phase.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Phase {
     pub(crate) kind: Kind,
     pub(crate) clients: usize,
     pub(crate) bytes: usize,
+    pub(crate) is_audited: bool,
 }
 
 impl Phase {
+    pub(crate) const fn usual(kind: Kind) -> Self {
+        Self {
+            kind,
+            clients: CLIENTS[1],
+            bytes: SIZES[0],
+            is_audited: false,
+        }
+    }
+
     pub(crate) const fn has_small_values(self) -> bool {
         self.bytes == SIZES[0]
     }
 }
 
-/// All phases. With `clients`, each has that number of clients.
-pub(crate) fn phases(clients: Option<usize>) -> Vec<Phase> {
-    let mut phases = Vec::new();
-    for bytes in SIZES {
-        let counts = match &clients {
-            Some(count) => std::slice::from_ref(count),
-            None if bytes == SIZES[0] => &CLIENTS[..],
-            None => &CLIENTS_LARGE,
-        };
-        for count in counts {
-            for kind in [Kind::Write, Kind::Read, Kind::Mixed] {
-                phases.push(Phase {
-                    kind,
-                    clients: *count,
-                    bytes,
-                });
-            }
+impl fmt::Display for Phase {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let plural = if self.clients == 1 { "" } else { "s" };
+        write!(out, "{:?}, {} client{plural}", self.kind, self.clients)?;
+        if !self.has_small_values() {
+            write!(out, ", {} KiB", self.bytes / 1024)?;
         }
+        out.write_str(if self.is_audited { ", audited" } else { "" })
     }
+}
+
+/// All phases. With `only`, each has that number of clients.
+pub(crate) fn phases(only: Option<usize>) -> Vec<Phase> {
+    let usual = |kind| Phase {
+        clients: only.unwrap_or(CLIENTS[1]),
+        ..Phase::usual(kind)
+    };
+    let (both, mut phases) = ([Kind::Read, Kind::Write].map(usual), Vec::new());
+    for phase in both {
+        phases.extend(CLIENTS.map(|count| Phase {
+            clients: only.unwrap_or(count),
+            ..phase
+        }));
+    }
+    phases.dedup();
+    phases.push(usual(Kind::Mixed));
+    phases.extend(both.map(|phase| Phase {
+        is_audited: true,
+        ..phase
+    }));
+    phases.extend(both.map(|phase| Phase {
+        bytes: SIZES[1],
+        ..phase
+    }));
     phases
 }
 
 /// A store under load.
 pub(crate) struct Loaded<S> {
-    name: &'static str,
+    pub(crate) name: &'static str,
     pub(crate) store: S,
     span: Duration,
     data: Data,
@@ -126,7 +148,8 @@ impl<S: Store> Loaded<S> {
         }
     }
 
-    pub(crate) async fn run(&mut self, phase: Phase) -> anyhow::Result<Latency> {
+    /// Gives the store the values that a phase needs.
+    pub(crate) async fn prepare(&mut self, phase: Phase) -> anyhow::Result<()> {
         let keys = self.data.keys.max(1);
         if self.bytes != phase.bytes {
             let versions = if phase.has_small_values() {
@@ -137,9 +160,13 @@ impl<S: Store> Loaded<S> {
             self.fill(phase.bytes, keys, versions.max(keys)).await?;
             self.bytes = phase.bytes;
         }
-        let is_extended = phase.kind == Kind::Write
-            && phase.has_small_values()
-            && phase.clients >= CLIENTS_LARGE[0];
+        Ok(())
+    }
+
+    pub(crate) async fn run(&mut self, phase: Phase) -> anyhow::Result<Latency> {
+        self.prepare(phase).await?;
+        let keys = self.data.keys.max(1);
+        let is_extended = phase == Phase::usual(Kind::Write);
         let requests = if is_extended {
             self.data.phase_writes
         } else {
@@ -168,8 +195,8 @@ impl<S: Store> Loaded<S> {
             .await;
         latency.usage = Usage::now(&self.store.processes()).per_request(before, latency.requests);
         progress(&format!(
-            "{}, {:?}, {} clients, {} bytes: {:.0}/s",
-            self.name, phase.kind, phase.clients, phase.bytes, latency.per_second
+            "{}: {phase}: {:.0}/s",
+            self.name, latency.per_second
         ));
         Ok(latency)
     }

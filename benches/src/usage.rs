@@ -1,6 +1,5 @@
 //! What the nodes of a system, the load generator and the machine use, from Linux's counters.
 
-use serde::Serialize;
 use std::fs::read_to_string;
 use std::path::PathBuf;
 
@@ -9,7 +8,7 @@ const SECTORS_WRITTEN: usize = 6;
 const FLUSHES: usize = 15;
 
 /// Counters at one moment, or their increase for one request.
-#[derive(Clone, Copy, Debug, Default, Serialize)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Usage {
     /// Processor time of all nodes, in microseconds.
     pub(crate) cpu_us: f64,
@@ -19,20 +18,16 @@ pub(crate) struct Usage {
     pub(crate) written_bytes: f64,
     /// Cache flushes of the machine's disks. Concurrent syncs can share one.
     pub(crate) flushes: f64,
-    /// UDP sends of the machine.
-    pub(crate) udp_sends: f64,
 }
 
 impl Usage {
     /// The counters now. Those that this machine lacks are 0.
     pub(crate) fn now(nodes: &[u32]) -> Self {
-        let snmp = read_to_string("/proc/net/snmp").unwrap_or_default();
         Self {
             cpu_us: nodes.iter().copied().filter_map(cpu_us).sum(),
             generator_us: cpu_us(std::process::id()).unwrap_or(0.0),
             written_bytes: disk_counter(SECTORS_WRITTEN) * 512.0,
             flushes: disk_counter(FLUSHES),
-            udp_sends: udp_sends(&snmp).unwrap_or(0.0),
         }
     }
 
@@ -44,7 +39,6 @@ impl Usage {
             generator_us: each(|usage| usage.generator_us),
             written_bytes: each(|usage| usage.written_bytes),
             flushes: each(|usage| usage.flushes),
-            udp_sends: each(|usage| usage.udp_sends),
         }
     }
 }
@@ -72,23 +66,4 @@ fn disk_counter(column: usize) -> f64 {
         stat.split_whitespace().nth(column)?.parse().ok()
     };
     real.filter_map(count).sum()
-}
-
-fn udp_sends(snmp: &str) -> Option<f64> {
-    let mut lines = snmp.lines().filter(|line| line.starts_with("Udp: "));
-    let mut counts = lines.next()?.split(' ').zip(lines.next()?.split(' '));
-    let (_, count) = counts.find(|(name, _)| *name == "OutDatagrams")?;
-    count.parse().ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn udp_sends_are_found_in_the_kernels_table() {
-        let snmp =
-            "Ip: A\nIp: 1\nUdp: InDatagrams OutDatagrams\nUdp: 5 9\nUdpLite: A\nUdpLite: 0\n";
-        assert_eq!(udp_sends(snmp), Some(9.0));
-    }
 }

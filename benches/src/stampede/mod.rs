@@ -1,29 +1,27 @@
 //! Crowds, with TLS and a file audit device: workloads that start together, writers of one secret, a noisy tenant, and overload.
 
-mod neighbor;
-mod overload;
+pub(crate) mod neighbor;
+pub(crate) mod overload;
 mod workloads;
 
 use crate::access::post;
 use crate::kv::Kv;
 use crate::load;
-use crate::report::{Latency, progress};
+use crate::programs::{BenchPlan, cluster_of, version};
+use crate::report::progress;
+use crate::results::{BenchResults, turns};
 use crate::store::Store as _;
 use crate::vault::Vault;
 use anyhow::Context as _;
-use holdfast_tests::{Cluster, Http};
-use overload::Overload;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use serde::Serialize;
+use holdfast_tests::{Cluster, Http, binary};
 use serde_json::json;
-use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Duration;
-use workloads::Started;
 
 const HOT_WRITERS: usize = 32;
 
 /// A running cluster of Holdfast or Vault.
+#[derive(Clone)]
 pub(crate) struct Servers {
     pub(crate) root: Http,
     pub(crate) addresses: Vec<String>,
@@ -33,125 +31,86 @@ pub(crate) struct Servers {
     pub(crate) audit_file: String,
 }
 
-/// The results of this part.
-#[derive(Serialize)]
-pub(crate) struct Stampede {
-    holdfast: CrowdFigures,
-    vault: Option<CrowdFigures>,
-    neighbor: neighbor::Neighbor,
-    overload: Overload,
+impl Servers {
+    pub(crate) async fn of(cluster: &Cluster) -> anyhow::Result<Self> {
+        Ok(Self {
+            root: cluster.root(1),
+            addresses: cluster.nodes.iter().map(|node| node.api.clone()).collect(),
+            ca: cluster.api_ca.clone().context("the cluster has no TLS")?,
+            kv: Kv::of_holdfast(cluster).await?,
+            audit_file: "audit.log".to_owned(),
+        })
+    }
+
+    pub(crate) async fn set_audit(&self, is_on: bool) -> anyhow::Result<()> {
+        let was_on = self.root.get("sys/audit").await.expect(200).body["data"]["file/"].is_object();
+        if is_on && !was_on {
+            let file = json!({ "type": "file", "options": { "file_path": self.audit_file } });
+            post(&self.root, "sys/audit/file", file).await?;
+        } else if was_on && !is_on {
+            self.root.delete("sys/audit/file").await.expect(204);
+        }
+        Ok(())
+    }
 }
 
-#[derive(Serialize)]
-struct CrowdFigures {
-    workloads: Started,
-    hot_secret: Latency,
+pub(crate) async fn measure(plan: &BenchPlan, results: &mut BenchResults) -> anyhow::Result<()> {
+    let table = results.table("Stampede");
+    if let Some(program) = &plan.vault {
+        table.beside(version(program)?);
+    }
+    for round in 0..plan.rounds {
+        for at in turns(round, 2) {
+            let (name, rows) = match (at, &plan.vault) {
+                (0, _) => (
+                    "Holdfast",
+                    crowds(&start_audited(&binary()).await?.1, plan.span).await?,
+                ),
+                (_, Some(program)) => (
+                    "Vault",
+                    crowds(&Vault::start(program).await?.servers, plan.span).await?,
+                ),
+                (_, None) => continue,
+            };
+            for (row, value) in rows {
+                table.add(row, &[(name, value)]);
+            }
+        }
+    }
+    Ok(())
 }
 
-pub(crate) async fn measure(vault: Option<&Path>, span: Duration) -> anyhow::Result<Stampede> {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    setrlimit(
-        Resource::Nofile,
-        Rlimit {
-            current: maximum,
-            maximum,
-        },
-    )?;
-    let vault = match vault {
-        Some(program) => Some(crowds("Vault", &Vault::start(program).await?.servers, span).await?),
-        None => None,
-    };
-    let (cluster, servers) = start_holdfast().await?;
-    let holdfast = crowds("Holdfast", &servers, span).await?;
-    let overload = overload::measure(&servers, &cluster.keys.shares[0], span).await?;
-    drop(cluster);
-    // What floods leave in queues and in memory would count toward other figures.
-    let (_cluster, servers) = start_holdfast().await?;
-    enable_audit(&servers).await?;
-    Ok(Stampede {
-        holdfast,
-        vault,
-        neighbor: neighbor::measure(&servers, span).await?,
-        overload,
-    })
-}
-
-async fn start_holdfast() -> anyhow::Result<(Cluster, Servers)> {
-    let mut cluster = Cluster::configured_for_load(3).with_lan_timing();
+/// Each round has a new cluster, because what a flood leaves in queues and in memory would count toward the next.
+async fn start_audited(program: &Path) -> anyhow::Result<(Cluster, Servers)> {
+    let mut cluster = cluster_of(program, 3);
     cluster
         .node(1)
         .variables
         .push(("HOLDFAST_OUTBOUND_ALLOW".into(), "127.0.0.1/32".into()));
     let cluster = cluster.made_ready().await;
-    let servers = Servers {
-        root: cluster.root(1),
-        addresses: cluster.nodes.iter().map(|node| node.api.clone()).collect(),
-        ca: cluster.api_ca.clone().context("the cluster has no TLS")?,
-        kv: Kv::of_holdfast(&cluster).await?,
-        audit_file: "audit.log".to_owned(),
-    };
+    let servers = Servers::of(&cluster).await?;
+    servers.set_audit(true).await?;
     Ok((cluster, servers))
 }
 
-async fn enable_audit(servers: &Servers) -> anyhow::Result<()> {
-    let file = json!({ "type": "file", "options": { "file_path": servers.audit_file } });
-    post(&servers.root, "sys/audit/file", file).await.map(drop)
-}
-
-async fn crowds(name: &str, servers: &Servers, span: Duration) -> anyhow::Result<CrowdFigures> {
-    enable_audit(servers).await?;
-    progress(&format!("{name}: workloads are starting"));
-    let workloads = workloads::start(servers).await?;
-    progress(&format!("{name}: {HOT_WRITERS} clients write one secret"));
+async fn crowds(servers: &Servers, span: Duration) -> anyhow::Result<[(&'static str, f64); 5]> {
+    servers.set_audit(true).await?;
+    progress("workloads are starting");
+    let started = workloads::start(servers).await?;
+    progress(&format!("{HOT_WRITERS} clients write one secret"));
     let kv = servers.kv.clone();
     let write = move |client, _| {
         let kv = kv.clone();
         async move { kv.write(client, 0, "hot").await }
     };
-    Ok(CrowdFigures {
-        workloads,
-        hot_secret: load::run(HOT_WRITERS, span, write).await,
-    })
-}
-
-impl Stampede {
-    pub(crate) fn markdown(&self, out: &mut String) -> std::fmt::Result {
-        writeln!(out, "\n## Stampede\n")?;
-        writeln!(
-            out,
-            "| System | All workloads, s | Failed | p50 ms | CPU µs each | Generator µs | Peak MiB a node | Writes/s of one secret | Failed | p99 ms |\n\
-             |---|--:|--:|--:|--:|--:|--:|--:|--:|--:|"
-        )?;
-        let vault = self.vault.as_ref().map(|figures| ("Vault", figures));
-        for (name, figures) in [("Holdfast", &self.holdfast)].into_iter().chain(vault) {
-            let (
-                Started {
-                    seconds,
-                    each,
-                    peak_mib,
-                },
-                hot,
-            ) = (&figures.workloads, &figures.hot_secret);
-            writeln!(
-                out,
-                "| {name} | {seconds:.1} | {} | {:.0} | {:.0} | {:.0} | {peak_mib:.0} | {:.0} | {} | {:.0} |",
-                each.failed,
-                each.p50_ms,
-                each.usage.cpu_us,
-                each.usage.generator_us,
-                hot.per_second,
-                hot.failed,
-                hot.p99_ms
-            )?;
-        }
-        if let Some(vault) = &self.vault {
-            let time = self.holdfast.workloads.seconds / vault.workloads.seconds;
-            let rate = self.holdfast.hot_secret.per_second / vault.hot_secret.per_second;
-            writeln!(out, "| Ratio | {time:.2} | | | | | | {rate:.1} | | |")?;
-        }
-        self.neighbor.markdown(out)?;
-        self.overload.markdown(out)
-    }
+    let hot = load::run(HOT_WRITERS, span, write).await;
+    Ok([
+        ("Seconds until all have their secrets", started.seconds),
+        ("CPU µs per workload", started.each.usage.cpu_us),
+        ("Peak MiB a node", started.peak_mib),
+        ("Writes of one secret per second", hot.per_second),
+        ("Failed requests", started.each.failed + hot.failed),
+    ])
 }
 
 /// The most memory that one of the nodes has had, in MiB.

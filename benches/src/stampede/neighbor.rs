@@ -1,14 +1,14 @@
 //! One tenant floods a node, while another works there from the same address.
 
-use super::Servers;
+use super::{Servers, start_audited};
 use crate::access::post;
 use crate::load;
+use crate::programs::BenchPlan;
 use crate::report::{Latency, progress};
+use crate::results::BenchResults;
 use anyhow::Context as _;
-use holdfast_tests::Http;
-use serde::Serialize;
+use holdfast_tests::{Http, binary};
 use serde_json::{Value, json};
-use std::fmt::Write as _;
 use std::time::Duration;
 use tokio::net::TcpSocket;
 use tokio::task::JoinSet;
@@ -47,11 +47,23 @@ const FLOODS: [(&str, FloodRequest); 3] = [
     }),
 ];
 
-/// The quiet tenant's requests during each flood.
-#[derive(Serialize)]
-pub(super) struct Neighbor(Vec<(&'static str, Latency)>);
+/// Measures the quiet tenant's requests during each flood.
+pub(crate) async fn measure(plan: &BenchPlan, results: &mut BenchResults) -> anyhow::Result<()> {
+    for _ in 0..plan.rounds {
+        let (_cluster, servers) = start_audited(&binary()).await?;
+        for (flood, quiet) in run_floods(&servers, plan.span).await? {
+            results
+                .table("Flood of another tenant")
+                .add(flood, &quiet.cells());
+        }
+    }
+    Ok(())
+}
 
-pub(super) async fn measure(servers: &Servers, span: Duration) -> anyhow::Result<Neighbor> {
+async fn run_floods(
+    servers: &Servers,
+    span: Duration,
+) -> anyhow::Result<Vec<(&'static str, Latency)>> {
     let socket = TcpSocket::new_v4()?;
     socket.bind(([127, 0, 0, 1], 0).into())?;
     // The kernel accepts connections, and nobody answers.
@@ -86,7 +98,7 @@ pub(super) async fn measure(servers: &Servers, span: Duration) -> anyhow::Result
         rows.push((name, work(client(), span * 3).await));
         flood.shutdown().await;
     }
-    Ok(Neighbor(rows))
+    Ok(rows)
 }
 
 async fn succeeds(client: &Http, path: &str, body: Option<Value>) -> bool {
@@ -148,22 +160,4 @@ async fn configure(root: &Http, directory: &str) -> anyhow::Result<()> {
         post(root, &format!("noisy/auth/ldap{number}/config"), config).await?;
     }
     Ok(())
-}
-
-impl Neighbor {
-    pub(super) fn markdown(&self, out: &mut String) -> std::fmt::Result {
-        writeln!(
-            out,
-            "\n| Flood of another tenant | Requests/s | p50 ms | p99 ms | p99 ratio | Failed |\n|---|--:|--:|--:|--:|--:|"
-        )?;
-        for (name, row) in &self.0 {
-            let ratio = row.p99_ms / self.0[0].1.p99_ms;
-            writeln!(
-                out,
-                "| {name} | {:.0} | {:.0} | {:.0} | {ratio:.1} | {} |",
-                row.per_second, row.p50_ms, row.p99_ms, row.failed
-            )?;
-        }
-        Ok(())
-    }
 }

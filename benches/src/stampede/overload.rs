@@ -2,17 +2,17 @@
 //!
 //! The nodes get half the processors and the generator the others. If they shared them, it could not offer that load.
 
-use super::{Servers, peak_mib};
+use super::{Servers, peak_mib, start_audited};
 use crate::access::post;
 use crate::load;
+use crate::programs::{BenchPlan, version};
 use crate::report::{Latency, progress};
+use crate::results::{BenchResults, turns};
 use crate::store::Store as _;
 use crate::usage::Usage;
 use anyhow::{Context as _, ensure};
 use holdfast_tests::Http;
-use serde::Serialize;
 use serde_json::{Value, json};
-use std::fmt::Write as _;
 use std::ops::Range;
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -27,19 +27,9 @@ const CLIENTS: [usize; 3] = [64, 256, 1024];
 const IN_FLIGHT_MAX: usize = 9_000;
 /// The time in which connections are opened and queues fill. It is not measured.
 const WARM_UP: Duration = Duration::from_secs(10);
+/// The time between two overloads, in which the nodes forget the first.
+const CALM: Duration = Duration::from_secs(2);
 const OPERATOR_ROUNDS: u32 = 10;
-
-#[derive(Serialize)]
-pub(super) struct Overload {
-    best_per_second: f64,
-    /// The nodes' CPU time for a 404 that the listener answers directly. No refusal can cost less.
-    cheapest_answer_us: f64,
-    /// Its failures are those without `Retry-After`.
-    served: Latency,
-    refused: Latency,
-    operator: Vec<(&'static str, Latency)>,
-    peak_mib: f64,
-}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum WriteResult {
@@ -68,6 +58,7 @@ async fn write(nodes: Arc<[Http]>) -> WriteResult {
     }
 }
 
+/// The nodes' CPU time for a 404 that the listener answers directly. No refusal can cost less.
 async fn cheapest_answer_us(servers: &Servers, nodes: Arc<[Http]>, span: Duration) -> f64 {
     let answers = Arc::new(AtomicU32::new(0));
     let (before, counted) = (Usage::now(&servers.kv.processes()), Arc::clone(&answers));
@@ -98,20 +89,28 @@ async fn new_token(servers: &Servers) -> anyhow::Result<Value> {
     Ok(made["auth"]["client_token"].take())
 }
 
-pub(super) async fn measure(
-    servers: &Servers,
-    share: &str,
-    span: Duration,
-) -> anyhow::Result<Overload> {
+pub(crate) async fn measure(plan: &BenchPlan, results: &mut BenchResults) -> anyhow::Result<()> {
     let cores = std::thread::available_parallelism()?.get();
     ensure!(cores > 1, "measuring overload needs two processors");
-    for node in servers.kv.processes() {
-        pin(node, 0..cores / 2)?;
+    let (table, builds) = (results.table("Overload"), plan.builds());
+    if let Some(program) = &plan.previous {
+        table.beside(version(program)?);
     }
-    pin(std::process::id(), cores / 2..cores)?;
-    let measured = measure_pinned(servers, share, span).await;
-    pin(std::process::id(), 0..cores)?;
-    measured
+    for round in 0..plan.rounds {
+        for (name, program) in turns(round, builds.len()).map(|at| &builds[at]) {
+            let (cluster, servers) = start_audited(program).await?;
+            for node in servers.kv.processes() {
+                pin(node, 0..cores / 2)?;
+            }
+            pin(std::process::id(), cores / 2..cores)?;
+            let measured = measure_pinned(&servers, &cluster.keys.shares[0], plan.span).await;
+            pin(std::process::id(), 0..cores)?;
+            for (row, value) in measured? {
+                table.add(row, &[(name, value)]);
+            }
+        }
+    }
+    Ok(())
 }
 
 fn pin(process: u32, cores: Range<usize>) -> anyhow::Result<()> {
@@ -136,14 +135,87 @@ async fn measure_pinned(
     servers: &Servers,
     share: &str,
     span: Duration,
-) -> anyhow::Result<Overload> {
+) -> anyhow::Result<Vec<(&'static str, f64)>> {
     let token = new_token(servers).await?;
     let token = token.as_str().context("no token was created")?;
     let client = |address: &String| Http::patient(address, &servers.ca).with_token(token);
     let nodes: Arc<[Http]> = servers.addresses.iter().map(client).collect();
+    let best_per_second = best_rate(&nodes, span).await;
+    let mut victims = Vec::new();
+    for _ in 0..OPERATOR_ROUNDS {
+        victims.push(Some(json!({ "token": new_token(servers).await? })));
+    }
+    progress("Holdfast: three times that load");
+    let (from, span) = (Instant::now() + WARM_UP, span * 4);
+    let (results, operator) = tokio::join!(
+        offer(&nodes, 3.0 * best_per_second, from, span),
+        operate_all(servers, share, victims, from, span)
+    );
+    let ended = |wanted| {
+        let matching = results
+            .iter()
+            .filter(|(result, time)| *result == wanted && (from..from + span).contains(&time.end));
+        Latency::of(
+            matching.map(|(_, time)| time.end - time.start).collect(),
+            span,
+            0,
+        )
+    };
+    let (served, refused) = (ended(WriteResult::Served), ended(WriteResult::Refused));
+    let again = refusals_on_open_connections(&nodes, 3.0 * best_per_second, span / 2).await;
+    let failed: f64 = results
+        .iter()
+        .map(|(result, _)| f64::from(*result == WriteResult::Failed))
+        .sum();
+    Ok(vec![
+        ("Best rate, writes per second", best_per_second),
+        (
+            "Answered ÷ best rate",
+            (served.per_second + refused.per_second) / best_per_second,
+        ),
+        ("Served ÷ best rate", served.per_second / best_per_second),
+        ("Served, p50 ms", served.p50_ms),
+        ("Refused, p50 ms", refused.p50_ms),
+        ("Refused, p99 ms", refused.p99_ms),
+        ("The same on open connections", again.p99_ms),
+        (
+            "Operator's slowest request, ms",
+            operator.iter().map(|it| it.longest_ms).fold(0.0, f64::max),
+        ),
+        (
+            "Other failures",
+            failed + again.failed + operator.iter().map(|it| it.failed).sum::<f64>(),
+        ),
+        ("Peak MiB a node", peak_mib(servers)?),
+        (
+            "Cheapest answer, CPU µs",
+            cheapest_answer_us(servers, nodes, span / 4).await,
+        ),
+    ])
+}
+
+/// A second overload, from its beginning. The times of the first include thousands of TLS handshakes.
+async fn refusals_on_open_connections(
+    nodes: &Arc<[Http]>,
+    per_second: f64,
+    span: Duration,
+) -> Latency {
+    progress("Holdfast: that load again, on open connections");
+    tokio::time::sleep(CALM).await;
+    let results = offer(nodes, per_second, Instant::now(), span).await;
+    let of = |wanted| results.iter().filter(move |(result, _)| *result == wanted);
+    let times = of(WriteResult::Refused).map(|(_, time)| time.end - time.start);
+    Latency::of(
+        times.collect(),
+        span,
+        of(WriteResult::Failed).count() as u64,
+    )
+}
+
+async fn best_rate(nodes: &Arc<[Http]>, span: Duration) -> f64 {
     let mut best_per_second = 0.0_f64;
     for clients in CLIENTS {
-        let nodes = Arc::clone(&nodes);
+        let nodes = Arc::clone(nodes);
         let closed = load::run(clients, span, move |_, _| {
             let written = write(Arc::clone(&nodes));
             async { written.await == WriteResult::Served }
@@ -154,60 +226,16 @@ async fn measure_pinned(
         ));
         best_per_second = best_per_second.max(rate);
     }
-    let mut victims = Vec::new();
-    for _ in 0..OPERATOR_ROUNDS {
-        victims.push(Some(json!({ "token": new_token(servers).await? })));
-    }
-    progress("Holdfast: three times that load");
-    let (from, span) = (Instant::now() + WARM_UP, span * 4);
-    let rounds = victims.len();
-    let (results, health, unseal, revoke) = tokio::join!(
-        offer(&nodes, 3.0 * best_per_second, from, span),
-        operate(
-            servers,
-            "sys/health?standbyok=true",
-            vec![None; rounds],
-            from,
-            span
-        ),
-        operate(
-            servers,
-            "sys/unseal",
-            vec![Some(json!({ "key": share })); rounds],
-            from,
-            span
-        ),
-        operate(servers, "auth/token/revoke", victims, from, span),
-    );
-    let times = |wanted| -> Vec<Duration> {
-        let matching = results.iter().filter(|(result, _)| *result == wanted);
-        matching.map(|(_, took)| *took).collect()
-    };
-    Ok(Overload {
-        best_per_second,
-        cheapest_answer_us: cheapest_answer_us(servers, nodes, span / 4).await,
-        served: Latency::of(
-            times(WriteResult::Served),
-            span,
-            times(WriteResult::Failed).len() as u64,
-        ),
-        refused: Latency::of(times(WriteResult::Refused), span, 0),
-        operator: vec![
-            ("Health check", health),
-            ("Key share", unseal),
-            ("Token revocation", revoke),
-        ],
-        peak_mib: peak_mib(servers)?,
-    })
+    best_per_second
 }
 
-/// Starts writes at a fixed rate. Returns those that ended within `span` after `from`, and all that failed.
+/// Starts writes at a fixed rate. Ends `span` after `from`.
 async fn offer(
     nodes: &Arc<[Http]>,
     per_second: f64,
     from: Instant,
     span: Duration,
-) -> Vec<(WriteResult, Duration)> {
+) -> Vec<(WriteResult, Range<Instant>)> {
     let (mut running, mut results) = (JoinSet::new(), Vec::new());
     let mut due = Instant::now();
     while Instant::now() < from + span {
@@ -220,14 +248,34 @@ async fn offer(
             let (written, began) = (write(Arc::clone(nodes)), Instant::now());
             running.spawn(async move {
                 let result = written.await;
-                let counts =
-                    result == WriteResult::Failed || (from..from + span).contains(&Instant::now());
-                counts.then(|| (result, began.elapsed()))
+                (result, began..Instant::now())
             });
         }
     }
     results.extend(running.join_all().await);
-    results.into_iter().flatten().collect()
+    results
+}
+
+/// Checks health, gives a key share and revokes tokens.
+async fn operate_all(
+    servers: &Servers,
+    share: &str,
+    victims: Vec<Option<Value>>,
+    from: Instant,
+    span: Duration,
+) -> Vec<Latency> {
+    let requests = [
+        ("sys/health?standbyok=true", vec![None; victims.len()]),
+        (
+            "sys/unseal",
+            vec![Some(json!({ "key": share })); victims.len()],
+        ),
+        ("auth/token/revoke", victims),
+    ];
+    futures::future::join_all(
+        requests.map(|(path, bodies)| operate(servers, path, bodies, from, span)),
+    )
+    .await
 }
 
 /// Sends a request for each body, spread over the measured time.
@@ -252,31 +300,4 @@ async fn operate(
         }
     }
     Latency::of(took, span, failed)
-}
-
-impl Overload {
-    pub(super) fn markdown(&self, out: &mut String) -> std::fmt::Result {
-        let best = self.best_per_second;
-        writeln!(
-            out,
-            "\nOffered {:.1} times its best rate of {best:.0} writes per second, Holdfast served {:.0}% of that rate, with at most {:.0} MiB a node. Its cheapest answer takes {:.0} µs of CPU time.\n\n\
-             | Request | Per second | p50 ms | p99 ms | Failed |\n|---|--:|--:|--:|--:|",
-            (self.served.per_second + self.refused.per_second) / best,
-            100.0 * self.served.per_second / best,
-            self.peak_mib,
-            self.cheapest_answer_us
-        )?;
-        let writes = [
-            ("Write, served", self.served),
-            ("Write, refused with `Retry-After`", self.refused),
-        ];
-        for (name, row) in writes.iter().chain(&self.operator) {
-            writeln!(
-                out,
-                "| {name} | {:.1} | {:.0} | {:.0} | {} |",
-                row.per_second, row.p50_ms, row.p99_ms, row.failed
-            )?;
-        }
-        Ok(())
-    }
 }

@@ -12,7 +12,6 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures::{StreamExt as _, stream};
 use holdfast_tests::Http;
-use serde::Serialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +28,6 @@ const REVIEW_TIME: Duration = Duration::from_millis(50);
 const SECRETS: u64 = 3;
 
 /// How the workloads started.
-#[derive(Serialize)]
 pub(super) struct Started {
     /// Until the last one had its secrets.
     pub(super) seconds: f64,
