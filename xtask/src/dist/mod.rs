@@ -259,6 +259,10 @@ impl Dist<'_> {
         for (from, to) in [("LICENSE", "copyright"), ("CHANGELOG.md", "CHANGELOG.md")] {
             write(&documents.join(to), &self.source(from)?)?;
         }
+        for earlier in fs::read_dir(self.places.root.join("changelog"))? {
+            let name = format!("changelog/{}", earlier?.file_name().display());
+            write(&documents.join(&name), &self.source(&name)?)?;
+        }
         let licenses = dependencies.licenses()?;
         write(&documents.join("licenses-of-dependencies.txt"), &licenses)?;
         let mut rustc = Command::new("rustc");
