@@ -8,6 +8,7 @@ use holdfast_tests::{Http, Process, binary, eventually, free_port, until};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::fs::{OpenOptions, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -20,6 +21,9 @@ pub(crate) struct Machine {
     pub(crate) dir: PathBuf,
     pub(crate) address: String,
     pub(crate) variables: Vec<(&'static str, String)>,
+    /// The variables that replace its clock.
+    pub(crate) clock: Vec<(OsString, OsString)>,
+    pub(crate) binary: PathBuf,
     process: Option<Process>,
 }
 
@@ -30,12 +34,14 @@ impl Machine {
             dir: parent.path().join(name),
             address: format!("127.0.0.1:{port}"),
             variables: Vec::new(),
+            clock: Vec::new(),
+            binary: binary(),
             process: None,
         }
     }
 
     pub(crate) fn command(&self, args: &[String]) -> Command {
-        let mut command = Command::new(binary());
+        let mut command = Command::new(&self.binary);
         command
             .args([
                 "server",
@@ -46,6 +52,7 @@ impl Machine {
             ])
             .arg(&self.dir)
             .envs(self.variables.clone())
+            .envs(self.clock.clone())
             .args(args);
         command
     }
@@ -63,6 +70,11 @@ impl Machine {
 
     pub(crate) fn kill(&mut self) {
         self.process = None;
+    }
+
+    pub(crate) async fn stop(&mut self) {
+        self.signal("TERM");
+        assert_eq!(self.process.take().unwrap().exit_code().await, Some(0));
     }
 
     pub(crate) fn signal(&self, name: &str) {

@@ -9,5 +9,5 @@ mod custody;
 mod model;
 mod shares;
 mod stolen_credentials;
-mod terminal;
+pub(crate) mod terminal;
 mod webhook;

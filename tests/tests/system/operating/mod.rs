@@ -5,6 +5,8 @@
     reason = "helpers of tests fail the test that calls them"
 )]
 
+mod together;
+
 use crate::members::Machine;
 use holdfast_tests::{Cluster, Process, binary, client_program, eventually};
 use serde_json::{Value, json};
