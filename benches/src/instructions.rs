@@ -7,6 +7,7 @@ use crate::results::BenchResults;
 use crate::stampede::Servers;
 use crate::store::{Kind, Store as _};
 use anyhow::{Context as _, ensure};
+use holdfast_tests::Http;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -48,7 +49,10 @@ async fn count(program: &Path, rounds: u32) -> anyhow::Result<Vec<(&'static str,
     ];
     cluster.node(1).launcher = launcher.map(str::to_owned).into();
     let cluster = cluster.made_ready().await;
-    let servers = Servers::of(&cluster).await?;
+    let mut servers = Servers::of(&cluster).await?;
+    // Under Valgrind, a handshake takes seconds.
+    servers.root =
+        Http::patient(&servers.addresses[0], &servers.ca).with_token(&cluster.keys.root_token);
     let control = |flag: &str| {
         let output = Command::new("callgrind_control")
             .args([flag, &cluster.nodes[0].pid().to_string()])
