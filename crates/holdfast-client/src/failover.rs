@@ -61,6 +61,12 @@ impl Ended {
             .is_ok_and(|raw| raw.status == 503 && raw.says(words))
     }
 
+    /// A cluster that has not reached the index of a key was restored or recovered since.
+    fn needs_new_key(&self, key: &WriteKey) -> bool {
+        self.says(b"Idempotency-Key is used up")
+            || matches!(self.tried, Tried::Status(412, _)) && key.is_replaceable()
+    }
+
     async fn report(
         self,
         addresses: &[Url],
@@ -173,7 +179,7 @@ impl RetryPlan<'_> {
             let asked = Moment::now();
             let outcome = nodes.guard(client, at, replay.gives_up(), sent).await;
             let ended = Ended::new(outcome.map(|raw| Raw { asked, ..raw }), at);
-            if ended.says(b"Idempotency-Key is used up") {
+            if ended.needs_new_key(&key) {
                 nodes.answered(at);
                 reported = Some(ended);
                 match key.replace_used(client).await {

@@ -123,6 +123,11 @@ impl WriteKey {
         self.position.is_some()
     }
 
+    /// Whether this client chose the key, and all attempts with it were refused.
+    pub(crate) const fn is_replaceable(&self) -> bool {
+        self.is_set() && !self.is_given && !self.is_pending
+    }
+
     /// Whether a refusal of a repetition also holds for the attempts before it.
     pub(crate) fn settles(&self) -> bool {
         self.position.is_some_and(|at| at.time_ms.is_some())

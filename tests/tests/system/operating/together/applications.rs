@@ -156,9 +156,14 @@ impl Applications {
             .await;
         }
         self.after_next_write().await;
+        // The index in the key of a write can be that of the lost cluster.
         for (number, result) in self.writes.borrow().iter().enumerate() {
             assert!(
-                result.is_ok() || self.disaster.contains(&number),
+                result
+                    .as_ref()
+                    .err()
+                    .is_none_or(|error| self.disaster.contains(&number)
+                        && !error.contains("required index")),
                 "write {number}: {result:?}"
             );
         }
