@@ -173,9 +173,11 @@ fn refused(refusal: ServerRefusal) -> Failure {
             "An administrator unlocks it with `holdfast namespace unlock`."
         }
         503 if text.contains("disks are full") => "`holdfast operator members` shows the disks.",
-        501 => "Initialize the cluster with `holdfast operator init`.",
+        501 => {
+            "Initialize the cluster with `holdfast operator init`. To replace a lost cluster, restore its snapshot instead."
+        }
         503 if text.contains("not initialized") => {
-            "Initialize the cluster with `holdfast operator init`."
+            "Initialize the cluster with `holdfast operator init`. To replace a lost cluster, restore its snapshot instead."
         }
         503 => TEMPORARY,
         405 => "This path does not support the operation.",

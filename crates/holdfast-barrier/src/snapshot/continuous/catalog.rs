@@ -223,6 +223,8 @@ fn unambiguous<'a>(
     spans: impl Iterator<Item = &'a RestorableSpan>,
 ) -> Result<(), UnrestorablePoint> {
     let ends: BTreeMap<_, _> = spans.map(|span| (span.until.timeline, span)).collect();
+    let mut ends: Vec<_> = ends.into_iter().collect();
+    ends.sort_by_key(|(_, span)| &span.until);
     let shown = ends.iter().map(|(timeline, span)| {
         format!(
             "{timeline} in {} until {}",

@@ -93,7 +93,7 @@ impl Resume {
         }
         let was_paused = body.is_some_and(|body| body["data"]["was_paused"] == true);
         session.out.done(if was_paused {
-            "Resumed. Snapshot schedules stay paused until: holdfast operator snapshot schedule resume NAME"
+            "Resumed. A paused snapshot schedule also needs: holdfast operator snapshot schedule resume NAME"
         } else {
             "Outbound work was not paused."
         })
