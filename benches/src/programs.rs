@@ -61,7 +61,9 @@ pub(crate) fn version(program: &Path) -> anyhow::Result<String> {
         .split_whitespace()
         .take(words)
         .collect::<Vec<_>>()
-        .join(" "))
+        .join(" ")
+        .trim_end_matches(',')
+        .to_owned())
 }
 
 pub(crate) fn processors() -> anyhow::Result<String> {
