@@ -14,7 +14,7 @@ use crate::git::git;
 use crate::install::install;
 use crate::places::Places;
 
-/// If the database is unreachable, the attempt to fetch it does not end by itself.
+/// If the database is unreachable, fetching it hangs without a timeout.
 const LIMIT: Duration = Duration::from_mins(5);
 /// cargo-deny's name for the RustSec database below `db-path`, with a hash of its URL.
 const DATABASE: &str = "advisory-db-3157b0e258782691";
