@@ -175,7 +175,7 @@ impl Txn {
     /// When the cluster's format is too old, or the state cannot be read.
     pub fn note_rotation(&mut self) -> Result<bool, TxnError> {
         if !self.supports(FormatGate::TRUST_ROTATION)? {
-            return Err(TxnError::NeedsUpgrade("rotation"));
+            return Err(TxnError::NeedsUpgrade("rotation of the CA or audit key"));
         }
         let now_ms = self.now_ms();
         self.change_key_history(|history| history.rotated_ms = history.rotated_ms.max(now_ms) + 1)?;

@@ -61,9 +61,7 @@ pub enum TxnError {
     #[error("the namespace does not exist")]
     NoNamespace,
     /// A field is set that a member of the cluster could not read.
-    #[error(
-        "the setting \"{0}\" needs a newer data format: upgrade all nodes of the cluster, then try again"
-    )]
+    #[error("\"{0}\" needs a newer data format: upgrade all nodes of the cluster, then try again")]
     NeedsUpgrade(&'static str),
     /// The cluster's date and the clocks differ by this many seconds.
     #[error(
