@@ -497,12 +497,23 @@ fn schedule(facts: &Facts, checked: &mut Checked, one: &ScheduleFacts) -> Fact<(
             _ => return Ok(()),
         },
     };
-    let fix = match error.starts_with("paused") {
-        true => format!("holdfast operator snapshot schedule resume {name}"),
-        false => format!("holdfast operator snapshot schedule run {name}"),
-    };
+    let fix = schedule_fix(name, error);
     checked.add(Weight::Serious, what, "newer data cannot be restored", fix);
     Ok(())
+}
+
+/// Each kind of pause has its own way out.
+fn schedule_fix(name: &str, error: &str) -> String {
+    match error.split_once(", because ") {
+        Some(("paused", why)) if why.contains("cluster CA") => {
+            "take the steps under `recovery` first".to_owned()
+        }
+        Some(("paused", _)) => format!("holdfast operator snapshot schedule resume {name}"),
+        Some(("outgoing work is paused", _)) => {
+            "when the other cluster is out of service: holdfast operator resume".to_owned()
+        }
+        _ => format!("holdfast operator snapshot schedule run {name}"),
+    }
 }
 
 fn archive(checked: &mut Checked, one: &ScheduleFacts) {
@@ -562,4 +573,22 @@ fn schedules(facts: &Facts, checked: &mut Checked) -> Fact<()> {
         );
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn fix_of_a_schedule_is_that_of_its_pause() {
+        for (error, fix) in [
+            (
+                "paused, because a restore has put the cluster CA",
+                "`recovery`",
+            ),
+            ("paused, because a snapshot was restored", "resume a"),
+            ("outgoing work is paused, because the", "operator resume"),
+            ("file://node-1/paused: no space", "run a"),
+        ] {
+            assert!(super::schedule_fix("a", error).contains(fix), "{error}");
+        }
+    }
 }
