@@ -222,6 +222,24 @@ async fn scheduled_snapshots_are_saved_and_limited() {
     );
 }
 
+#[tokio::test]
+async fn bad_destination_is_named() {
+    let cluster = Cluster::ready(1).await;
+    let run = |args: &[&str]| snapshot(&cluster, 1, &cluster.keys.root_token, args);
+    let set = |to| run(&["schedule", "set", "a", "--every", "1h", "--to", to]);
+    assert!(String::from_utf8_lossy(&set("/mnt").stderr).contains("--to"));
+    let directory = cluster.nodes[0].data.join("backups");
+    std::fs::create_dir_all(&directory).expect("a directory");
+    std::fs::write(directory.join("taken"), "").expect("a file");
+    done(&set("taken"));
+    eventually("the error to name the folder", || async {
+        done(&run(&["schedule", "list"]))[0]["last_snapshot_error"]
+            .to_string()
+            .contains("backups/taken: ")
+    })
+    .await;
+}
+
 /// Waits until the node's API is verified with this CA alone, by rustls and by OpenSSL.
 async fn await_trust(machine: &Machine, ca_file: &Path) {
     let base = format!("https://{}", machine.address);

@@ -214,7 +214,9 @@ async fn faults_of_a_continuous_backup_are_reported() {
     std::fs::rename(&archive, cluster.dir().join("moved")).unwrap();
     std::fs::write(&archive, "").unwrap();
     post(&cluster, "numbered/a", json!({ "k": 2 })).await;
-    assert_rule_fails("backups", "main fails (Not a directory", &cluster).await;
+    let folder = segment.parent().unwrap().display();
+    let failure = format!("main fails (file://node-1{folder}: Not a directory");
+    assert_rule_fails("backups", &failure, &cluster).await;
     assert_fires("HoldfastContinuousBackupLag", &before, &cluster).await;
 
     // The destination returns without the chain.

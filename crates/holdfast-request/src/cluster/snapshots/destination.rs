@@ -136,7 +136,8 @@ impl NodeDirectory {
         name: &str,
         work: impl FnOnce(PathBuf, String) -> Result<T, E> + Send + 'static,
     ) -> DestinationResult<'a, T> {
-        let name = name.to_owned();
+        let folder = name.rsplit_once('/').map_or("", |(folder, _)| folder);
+        let (url, name) = (self.url(folder), name.to_owned());
         Box::pin(async move {
             let directory = self
                 .path
@@ -145,6 +146,7 @@ impl NodeDirectory {
             blocking(move || work(directory, name).map_err(text))
                 .await
                 .map_err(text)?
+                .map_err(|why| format!("{url}: {why}"))
         })
     }
 }

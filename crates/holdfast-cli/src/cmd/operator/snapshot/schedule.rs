@@ -152,7 +152,11 @@ impl Set {
             }
         }
         let request = Request::post(&path, without_nulls(&body).into());
-        let response = session.call(request).await?.body.unwrap_or_default();
+        let response = session
+            .call(request)
+            .await
+            .map_err(|failure| failure.map_text(with_flags))?;
+        let response = response.body.unwrap_or_default();
         if self.continuous == Some(true) && response["warnings"].to_string().contains("continuous")
         {
             return Err(Failure::local(
@@ -162,6 +166,19 @@ impl Set {
         }
         session.out.done("The leader saves the first snapshot now. `holdfast operator snapshot schedule list` shows the result.")
     }
+}
+
+/// Adds the flags to the fields that the server's refusal names.
+fn with_flags(text: &str) -> String {
+    let flags = [
+        ("interval", "--every"),
+        ("retain", "--keep"),
+        ("path_prefix", "--to"),
+        ("aws_s3_bucket", "--to"),
+    ];
+    flags.iter().fold(text.to_owned(), |text, (field, flag)| {
+        text.replace(&format!("\"{field}\""), &format!("\"{field}\" ({flag})"))
+    })
 }
 
 /// Reads from standard input if nobody can type.
