@@ -13,3 +13,4 @@ mod rules_of_settings;
 
 pub use facts::{Fact, FactSource, Facts, Unknown, parse, read_members};
 pub use report::{Finding, Report, Weight};
+pub use rules::is_schedule_paused;

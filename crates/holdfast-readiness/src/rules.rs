@@ -502,6 +502,13 @@ fn schedule(facts: &Facts, checked: &mut Checked, one: &ScheduleFacts) -> Fact<(
     Ok(())
 }
 
+/// Whether a schedule's `last_snapshot_error` is a pause. Only its start tells, because a failure quotes the destination.
+#[must_use]
+pub fn is_schedule_paused(error: &str) -> bool {
+    let state = error.split_once(", because ");
+    matches!(state, Some(("paused" | "outgoing work is paused", _)))
+}
+
 /// Each kind of pause has its own way out.
 fn schedule_fix(name: &str, error: &str) -> String {
     match error.split_once(", because ") {
@@ -518,7 +525,7 @@ fn schedule_fix(name: &str, error: &str) -> String {
 
 fn archive(checked: &mut Checked, one: &ScheduleFacts) {
     // `schedule` reports a pause, and a probe that is unknown.
-    if one.config.continuous != Some(true) || one.status.last_snapshot_error.contains("paused") {
+    if one.config.continuous != Some(true) || is_schedule_paused(&one.status.last_snapshot_error) {
         return;
     }
     let error = one.status.archive_error.as_deref().unwrap_or_default();
@@ -587,8 +594,10 @@ mod tests {
             ("paused, because a snapshot was restored", "resume a"),
             ("outgoing work is paused, because the", "operator resume"),
             ("file://node-1/paused: no space", "run a"),
+            ("file://node-1/paused, because full: no space", "run a"),
         ] {
             assert!(super::schedule_fix("a", error).contains(fix), "{error}");
+            assert_eq!(super::is_schedule_paused(error), fix != "run a", "{error}");
         }
     }
 }

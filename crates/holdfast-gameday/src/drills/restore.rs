@@ -65,9 +65,10 @@ impl Backup {
                 let status = cluster.call(Request::get(&path)).await.context(path)?;
                 let status = &status.body.unwrap_or_default()["data"];
                 let url = status["last_snapshot_url"].as_str().map(str::to_owned);
+                let error = status["last_snapshot_error"].as_str();
                 // A continuous backup is newer than its base, so it goes first, unless a restore has paused it.
                 let is_running = status["continuous"] == true
-                    && !status["last_snapshot_error"].to_string().contains("paused");
+                    && !error.is_some_and(holdfast_readiness::is_schedule_paused);
                 let rank = time_of(&status["last_snapshot_time"]).map(|time| (is_running, time));
                 saved.extend(rank.zip(url.map(|url| (Some(name), url))));
             }

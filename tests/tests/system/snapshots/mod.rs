@@ -226,18 +226,30 @@ async fn scheduled_snapshots_are_saved_and_limited() {
 async fn bad_destination_is_named() {
     let cluster = Cluster::ready(1).await;
     let run = |args: &[&str]| snapshot(&cluster, 1, &cluster.keys.root_token, args);
-    let set = |to| run(&["schedule", "set", "a", "--every", "1h", "--to", to]);
+    let set = |to| {
+        run(&[
+            "schedule",
+            "set",
+            "a",
+            "--every=1h",
+            "--continuous",
+            "--to",
+            to,
+        ])
+    };
     assert!(String::from_utf8_lossy(&set("/mnt").stderr).contains("--to"));
     let directory = cluster.nodes[0].data.join("backups");
     std::fs::create_dir_all(&directory).expect("a directory");
-    std::fs::write(directory.join("taken"), "").expect("a file");
-    done(&set("taken"));
+    std::fs::write(directory.join("paused"), "").expect("a file");
+    done(&set("paused"));
     eventually("the error to name the folder", || async {
         done(&run(&["schedule", "list"]))[0]["last_snapshot_error"]
             .to_string()
-            .contains("backups/taken: ")
+            .contains("backups/paused: ")
     })
     .await;
+    let listed = done(&run(&["schedule", "list"]));
+    assert_ne!(listed[0]["archive"]["error"], "paused", "{listed}");
 }
 
 /// Waits until the node's API is verified with this CA alone, by rustls and by OpenSSL.

@@ -209,7 +209,7 @@ pub(super) async fn all(session: &Session) -> Result<Vec<Json>, Failure> {
 /// Adds to each continuous schedule what its destination has.
 async fn probe_archives(session: &Session, all: &mut [Json]) {
     for one in all.iter_mut().filter(|one| one["continuous"] == true) {
-        if plain_text(&one["last_snapshot_error"]).contains("paused") {
+        if holdfast_readiness::is_schedule_paused(&plain_text(&one["last_snapshot_error"])) {
             one["archive"] = json!({ "error": "paused" });
             continue;
         }
