@@ -1,5 +1,6 @@
 //! A three-node etcd cluster as a [`Store`], over gRPC, with TLS for clients and peers.
 
+use crate::report::{explain_failure, progress};
 use crate::store::Store;
 use holdfast_tests::{Process, free_port, until};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
@@ -54,7 +55,7 @@ async fn call<M: prost::Message + 'static>(
     message: M,
 ) -> bool {
     let mut grpc = Grpc::new(channel);
-    if grpc.ready().await.is_err() {
+    if grpc.ready().await.inspect_err(explain_failure).is_err() {
         return false;
     }
     let codec: ProstCodec<M, AnyResponse> = ProstCodec::default();
@@ -64,6 +65,7 @@ async fn call<M: prost::Message + 'static>(
         codec,
     )
     .await
+    .inspect_err(explain_failure)
     .is_ok()
 }
 
@@ -96,6 +98,7 @@ impl Etcd {
             processes: Arc::new(processes),
             _dir: Arc::new(dir),
         };
+        progress("starting etcd; requests fail until it is ready");
         until("etcd to accept a write", Duration::from_secs(30), || {
             let sent = etcd.write(0, 0, "");
             async move { if sent.await { Ok(()) } else { Err("refused") } }

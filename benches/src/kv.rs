@@ -1,6 +1,7 @@
 //! KV version 2 of Holdfast or Vault as a [`Store`], used as a service would: with an AppRole token that has three policies.
 
 use crate::access::post;
+use crate::report::explain_failure;
 use crate::store::Store;
 use anyhow::Context as _;
 use holdfast_tests::{Cluster, Http};
@@ -52,8 +53,13 @@ impl Kv {
     async fn send(&self, client: usize, key: u64, body: Option<String>) -> bool {
         let node = &self.nodes[client % self.nodes.len()];
         let path = format!("secret/data/bench/{key}");
-        let status = node.status_only(&path, body).await;
-        status.is_ok_and(|status| status == 200)
+        match node.status_only(&path, body).await {
+            Ok(status) if status == 200 => true,
+            other => {
+                explain_failure(&other);
+                false
+            }
+        }
     }
 }
 

@@ -1,7 +1,9 @@
 //! The outcome of a phase, and progress messages.
 
 use crate::usage::Usage;
-use std::time::Duration;
+use std::fmt::Debug;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
 
 /// Throughput and latency of one phase.
 #[derive(Clone, Copy, Debug, Default)]
@@ -46,6 +48,17 @@ impl Latency {
             ("p99 ms", self.p99_ms),
             ("Failed", self.failed),
         ]
+    }
+}
+
+/// Prints why a request failed, at most once a second.
+pub(crate) fn explain_failure(reason: &impl Debug) {
+    static PRINTED: Mutex<Option<Instant>> = Mutex::new(None);
+    if let Ok(mut printed) = PRINTED.try_lock()
+        && printed.is_none_or(|at| at.elapsed() >= Duration::from_secs(1))
+    {
+        *printed = Some(Instant::now());
+        progress(&format!("a request failed: {reason:?}"));
     }
 }
 

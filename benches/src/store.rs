@@ -195,8 +195,8 @@ impl<S: Store> Loaded<S> {
             .await;
         latency.usage = Usage::now(&self.store.processes()).per_request(before, latency.requests);
         progress(&format!(
-            "{}: {phase}: {:.0}/s",
-            self.name, latency.per_second
+            "{}: {phase}: {:.0}/s, {} failed",
+            self.name, latency.per_second, latency.failed
         ));
         Ok(latency)
     }

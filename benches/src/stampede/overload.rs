@@ -6,7 +6,7 @@ use super::{Servers, peak_mib, start_audited};
 use crate::access::post;
 use crate::load;
 use crate::programs::{BenchPlan, version};
-use crate::report::{Latency, progress};
+use crate::report::{Latency, explain_failure, progress};
 use crate::results::{BenchResults, turns};
 use crate::store::Store as _;
 use crate::usage::Usage;
@@ -15,8 +15,8 @@ use holdfast_tests::Http;
 use serde_json::{Value, json};
 use std::ops::Range;
 use std::process::Command;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Once};
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -46,13 +46,7 @@ async fn write(nodes: Arc<[Http]>) -> WriteResult {
         Ok(answer) if answer.status() == 200 => WriteResult::Served,
         Ok(answer) if answer.headers().contains_key("retry-after") => WriteResult::Refused,
         other => {
-            static FIRST: Once = Once::new();
-            FIRST.call_once(|| {
-                progress(&format!(
-                    "first failure: {:?}",
-                    other.map(|answer| answer.status())
-                ))
-            });
+            explain_failure(&other.map(|answer| answer.status()));
             WriteResult::Failed
         }
     }
@@ -98,6 +92,7 @@ pub(crate) async fn measure(plan: &BenchPlan, results: &mut BenchResults) -> any
     }
     for round in 0..plan.rounds {
         for (name, program) in turns(round, builds.len()).map(|at| &builds[at]) {
+            progress(&format!("{name}: round {} of {}", round + 1, plan.rounds));
             let (cluster, servers) = start_audited(program).await?;
             for node in servers.kv.processes() {
                 pin(node, 0..cores / 2)?;
@@ -145,7 +140,7 @@ async fn measure_pinned(
     for _ in 0..OPERATOR_ROUNDS {
         victims.push(Some(json!({ "token": new_token(servers).await? })));
     }
-    progress("Holdfast: three times that load");
+    progress("three times that load");
     let (from, span) = (Instant::now() + WARM_UP, span * 4);
     let (results, operator) = tokio::join!(
         offer(&nodes, 3.0 * best_per_second, from, span),
@@ -200,7 +195,7 @@ async fn refusals_on_open_connections(
     per_second: f64,
     span: Duration,
 ) -> Latency {
-    progress("Holdfast: that load again, on open connections");
+    progress("that load again, on open connections");
     tokio::time::sleep(CALM).await;
     let results = offer(nodes, per_second, Instant::now(), span).await;
     let of = |wanted| results.iter().filter(move |(result, _)| *result == wanted);
@@ -221,9 +216,7 @@ async fn best_rate(nodes: &Arc<[Http]>, span: Duration) -> f64 {
             async { written.await == WriteResult::Served }
         });
         let rate = closed.await.per_second;
-        progress(&format!(
-            "Holdfast: {rate:.0} writes/s with {clients} clients"
-        ));
+        progress(&format!("{rate:.0} writes/s with {clients} clients"));
         best_per_second = best_per_second.max(rate);
     }
     best_per_second
@@ -296,7 +289,10 @@ async fn operate(
             .await
         {
             Ok(status) if status.is_success() => took.push(began.elapsed()),
-            _ => failed += 1,
+            other => {
+                explain_failure(&(path, other));
+                failed += 1;
+            }
         }
     }
     Latency::of(took, span, failed)
