@@ -2,17 +2,18 @@
 //!
 //! The answer is `NotProposed` only if no attempt can still be applied. After an attempt with an unknown result, the
 //! same transaction is proposed again with its id, which the state machine recognises, until there is an answer or the
-//! deadline passes.
+//! deadline passes. The answer to any attempt counts, because a slow commit is as slow the next time.
 
 use crate::batcher::Unanswered;
 use crate::inner::{Inner, leader_after, leadership};
 use crate::propose_batch::{Attempt, Hint, Queued, permits};
 use crate::raft_types::Answer;
 use bytes::Bytes;
+use futures::future::{BoxFuture, FutureExt as _, select_all};
 use holdfast_machine::{Command, Malformed, Outcome, ProposeError, Unavailable};
 use holdfast_types::limits::TXN_BYTES_MAX;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tracing::Instrument as _;
 
 /// Maximum total size of a node's in-flight Raft proposals in KiB.
@@ -36,6 +37,8 @@ struct Proposal<'a> {
     leader_until: Instant,
     /// An attempt may still be applied.
     uncertain: bool,
+    /// Attempts without an answer after the time of a failover. They are slow or lost.
+    overdue: Vec<BoxFuture<'a, Attempt>>,
     last_known: Unavailable,
 }
 
@@ -68,12 +71,13 @@ pub(crate) async fn propose(
         until,
         leader_until: until.min(now + inner.timing.failover()),
         uncertain: false,
+        overdue: Vec::new(),
         last_known: Unavailable::NoLeader,
     };
     proposal.run().await
 }
 
-impl Proposal<'_> {
+impl<'a> Proposal<'a> {
     async fn run(mut self) -> Result<Option<Outcome>, ProposeError> {
         let mut hint = None;
         let mut pause = RETRY_PAUSE_MIN;
@@ -99,7 +103,7 @@ impl Proposal<'_> {
             let target = hinted.or(known);
             let hinted = hinted.map(|named| Hint { named, known });
             let attempt = match target {
-                Some(leader) => self.attempt(leader, hinted, now).await,
+                Some(leader) => self.attempt(leader, hinted).await,
                 None => Attempt::NotLeader(None),
             };
             match attempt {
@@ -129,12 +133,38 @@ impl Proposal<'_> {
                     pause = (pause * 2).min(RETRY_PAUSE_MAX);
                 }
                 _ = leader_after(&raft, target.unwrap_or(0)) => pause = RETRY_PAUSE_MIN,
+                answer = self.late_answer() => return self.finish(answer).await.map(Some),
             }
         }
     }
 
-    async fn attempt(&self, leader: u64, hint: Option<Hint>, now: Instant) -> Attempt {
-        let until = self.until.min(now + self.inner.timing.failover());
+    async fn attempt(&mut self, leader: u64, hint: Option<Hint>) -> Attempt {
+        let mut sent = self.send(leader, hint);
+        let patience = self.inner.timing.failover();
+        tokio::select! {
+            biased;
+            attempt = &mut sent => attempt,
+            answer = self.late_answer() => Attempt::Applied(answer),
+            () = sleep(patience), if self.is_transaction => {
+                self.overdue.push(sent);
+                Attempt::Unknown
+            }
+        }
+    }
+
+    /// Waits until an overdue attempt is applied, which may never happen.
+    async fn late_answer(&mut self) -> Answer {
+        while !self.overdue.is_empty() {
+            let (attempt, position, _) = select_all(&mut self.overdue).await;
+            drop(self.overdue.swap_remove(position));
+            if let Attempt::Applied(answer) = attempt {
+                return answer;
+            }
+        }
+        std::future::pending().await
+    }
+
+    fn send(&self, leader: u64, hint: Option<Hint>) -> BoxFuture<'a, Attempt> {
         let (span, traceparent) = if leader == self.inner.node() {
             let span = tracing::info_span!(target: "trace", "replicate");
             (span, String::new())
@@ -150,12 +180,12 @@ impl Proposal<'_> {
             command: self.encoded.clone(),
             traceparent,
         };
-        let joined = self.inner.writes.join(queued, bytes, until);
-        match joined.instrument(span).await {
+        let joined = self.inner.writes.join(queued, bytes, self.until);
+        Box::pin(joined.instrument(span).map(|result| match result {
             Ok(attempt) => attempt,
             Err(Unanswered::Full | Unanswered::Stopped) => Attempt::Busy,
             Err(Unanswered::Stopping | Unanswered::TimedOut) => Attempt::Unknown,
-        }
+        }))
     }
 
     /// Waits until this node has applied the entry too.

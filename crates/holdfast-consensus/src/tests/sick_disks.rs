@@ -116,6 +116,25 @@ async fn leader_stays_while_all_disks_are_slow() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn write_that_commits_before_its_deadline_is_acknowledged() {
+    for (has_leases, sync_ms) in [(false, 2_200), (true, 2_200), (false, 4_200)] {
+        assert!(Duration::from_millis(sync_ms) > Preset::Lan.timing().failover());
+        for node in [1, 2] {
+            let cluster = cluster(3, (Preset::Lan, has_leases)).await;
+            for id in 1..=3 {
+                set_sync_ms(&cluster, id, sync_ms);
+            }
+            // A sync in progress, and its own.
+            let deadline = Duration::from_millis(sync_ms) * 2 + SECOND / 2;
+            let written = cluster.try_put(node, "a", 1, deadline).await;
+            assert!(written.is_ok(), "node {node}, {sync_ms} ms: {written:?}");
+            assert_eq!(cluster.local(node, "a"), Some(1));
+            cluster.down().await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn lost_entries_soon_reach_a_follower_whose_disk_has_recovered() {
     for setting in SETTINGS {
         let cluster = cluster(3, setting).await;
