@@ -16,9 +16,11 @@ use holdfast_store::memory::{DiskOp, IgnoredSyncs, MemoryDisk};
 use holdfast_transport::MemoryNetwork;
 use holdfast_types::{NodeId, StoreId};
 use holdfast_workload::Rng;
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// The name of every simulated cluster.
 pub(crate) const CLUSTER: &str = "simulated";
@@ -65,6 +67,8 @@ pub(crate) struct SyncDelay {
     us: AtomicU64,
     /// Number of delayed syncs.
     delayed: AtomicU64,
+    /// When the last of them ends.
+    last_end: Mutex<Option<Instant>>,
 }
 
 impl SyncDelay {
@@ -79,9 +83,18 @@ impl SyncDelay {
         self.delayed.load(Ordering::Relaxed)
     }
 
+    /// Whether a delayed sync is in progress. It keeps its delay when the delay is removed.
+    pub(crate) fn is_delaying(&self) -> bool {
+        self.last_end.lock().is_some_and(|end| Instant::now() < end)
+    }
+
     fn next_delay_us(&self) -> u64 {
         let us = self.us.load(Ordering::Relaxed);
-        self.delayed.fetch_add(u64::from(us > 0), Ordering::Relaxed);
+        if us > 0 {
+            self.delayed.fetch_add(1, Ordering::Relaxed);
+            let mut last_end = self.last_end.lock();
+            *last_end = (*last_end).max(Some(Instant::now() + Duration::from_micros(us)));
+        }
         us
     }
 }

@@ -487,7 +487,13 @@ async fn run_faults(cluster: &Cluster, faults: &mut Faults, rng: &Rng, options: 
     restart_all(cluster, faults).await;
     cluster.operator.stop();
     let until = Instant::now() + OPERATOR_TIME;
-    while !cluster.operator.has_finished() && Instant::now() < until {
+    let operator_works = || !cluster.operator.has_finished() && Instant::now() < until;
+    // A disk is healed only when the syncs that began during its fault have ended.
+    let disk_hangs = || {
+        let nodes = cluster.nodes.lock();
+        nodes.values().any(|node| node.sync_delay.is_delaying())
+    };
+    while operator_works() || disk_hangs() {
         supervise(cluster, faults).await;
         tokio::time::sleep(Duration::from_millis(250)).await;
     }
@@ -629,4 +635,37 @@ fn recovery_problem(cluster: &Cluster, nodes_without_data: &[u64]) -> Option<Str
         }
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn healing_waits_for_a_sync_that_outlasts_its_fault() {
+        // Longer than the wait for the operator, who needs the disks too.
+        const HANG: Duration = OPERATOR_TIME.saturating_mul(2);
+        let options = Options {
+            fault_duration: Duration::ZERO,
+            ..Options::default()
+        };
+        let healed_after = on_virtual_time(1, async {
+            let trace = Trace::new(Instant::now(), Detail::Hash);
+            let rng = Rng::new(1, "course");
+            let cluster = Cluster::new(1, draw_layout(&rng, options), trace.clone());
+            let mut faults = Faults::new(cluster.clone(), options);
+            let workload = start(&cluster, &rng, options).await.unwrap();
+            let delay = Arc::clone(&cluster.nodes.lock()[&1].sync_delay);
+            let hung_ns = trace.now_ns();
+            delay.set(HANG);
+            while delay.delayed_syncs() == 0 {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            delay.set(Duration::ZERO);
+            workload.stop().await;
+            let healed_ns = run_faults(&cluster, &mut faults, &rng, options).await;
+            Duration::from_nanos(healed_ns - hung_ns)
+        });
+        assert!(healed_after >= HANG, "healed after {healed_after:?}");
+    }
 }
