@@ -87,18 +87,15 @@ pub(crate) async fn missing(session: &Session, failure: Failure, path: &str) -> 
     }
     let path = path.trim_matches('/');
     let text = match session.client.sys().mount_of(path).await {
-        Ok(mount) => format!(
-            "{NOTHING_AT}{path}{}",
-            suggestion(&mount, path, session.dialect())
-        ),
-        Err(error) if error.status() == Some(403) => without_mount(path),
+        Ok(mount) => format!("{NOTHING_AT}{path}{}", suggestion(&mount, path, session)),
+        Err(error) if error.status() == Some(403) => without_mount(path, &session.namespace_flag()),
         Err(_) => format!("{NOTHING_AT}{path}"),
     };
     failure.map_text(|_| text.clone())
 }
 
 /// The command that enables what a path belongs to.
-fn without_mount(path: &str) -> String {
+fn without_mount(path: &str, flag: &str) -> String {
     let (what, verb, types, rest) = match path.strip_prefix("auth/") {
         Some(rest) => ("auth method", "auth", &METHODS[..], rest),
         None => ("secrets engine", "secrets", &ENGINES[..], path),
@@ -109,7 +106,7 @@ fn without_mount(path: &str) -> String {
     } else {
         format!("--path {} TYPE", quoted(name))
     };
-    format!("there is no {what} at {path}: `holdfast {verb} enable {arguments}`")
+    format!("there is no {what} at {path}: `holdfast {verb} enable {arguments}{flag}`")
 }
 
 async fn why_denied(session: &Session) -> String {
@@ -165,7 +162,7 @@ mod tests {
             ("database/config/pg", "`holdfast secrets enable database`"),
             ("secret/app", "`holdfast secrets enable --path secret TYPE`"),
         ] {
-            let text = without_mount(path);
+            let text = without_mount(path, "");
             assert!(text.ends_with(command), "{text}");
         }
     }

@@ -5,7 +5,7 @@ use crate::dialect::Dialect;
 use crate::explain;
 use crate::failure::Failure;
 use crate::input;
-use crate::output::{Output, plain_text, print_stderr};
+use crate::output::{Output, plain_text, print_stderr, quoted};
 use crate::{curl, token_file, vault};
 use holdfast_agent::Device;
 use holdfast_client::{CallError, Client, ClientBuilder, HttpProxy, Request, Response, Token};
@@ -140,6 +140,14 @@ impl Session {
         match self.settings.namespace.trim_matches('/') {
             "" | "root" => path.to_owned(),
             namespace => format!("{namespace}/{}", path.trim_start_matches('/')),
+        }
+    }
+
+    /// For the end of a command that the output suggests. Without it, the command acts on the same path in another namespace.
+    pub(crate) fn namespace_flag(&self) -> String {
+        match self.settings.namespace.as_str() {
+            "" => String::new(),
+            namespace => format!(" --namespace {}", quoted(namespace)),
         }
     }
 

@@ -398,3 +398,34 @@ async fn one_of_many_undeletes_and_purges_wins_after_a_seal() {
         }
     }
 }
+
+/// Runs a command. Returns its exit code and all that it printed.
+async fn outcome(cluster: &Cluster, line: &str) -> (Option<i32>, String) {
+    let done = command(cluster, line).output().await.unwrap();
+    let text = String::from_utf8([done.stdout, done.stderr].concat()).unwrap();
+    (done.status.code(), text)
+}
+
+#[tokio::test]
+async fn suggested_undo_acts_in_the_namespace_of_the_mistake() {
+    let cluster = Cluster::ready(1).await;
+    let root = cluster.root(1);
+    post(&root, "sys/namespaces/t", json!({})).await;
+    for flag in ["", " --namespace t"] {
+        for line in [
+            "secrets enable --path app --version 2 kv",
+            "kv put app/db a=1",
+            "kv delete app/db",
+        ] {
+            run(&cluster, &format!("{line}{flag}"), "").await;
+        }
+    }
+    for line in ["kv get app/db", "secrets disable app --yes"] {
+        outcome(&cluster, line).await;
+        let (_, text) = outcome(&cluster, &format!("{line} --namespace t")).await;
+        let (_, suggested) = text.split_once("holdfast ").unwrap();
+        run(&cluster, suggested.split(['`', '\n']).next().unwrap(), "").await;
+        root.get("t/app/data/db").await.expect(200);
+        root.get("app/data/db").await.expect(404);
+    }
+}

@@ -3,7 +3,7 @@
 use super::mounts::Table;
 use crate::failure::Failure;
 use crate::input;
-use crate::output::{plain_text, print_stderr};
+use crate::output::{plain_text, print_stderr, quoted};
 use crate::response::{data_of, typed, without_nulls};
 use crate::session::Session;
 use clap::Args;
@@ -125,7 +125,7 @@ pub(super) async fn show_way_back(
     if session.is_vault() || session.out.is_json() {
         return Ok(());
     }
-    let command = table.command;
+    let (command, flag) = (table.command, session.namespace_flag());
     let body = session
         .client
         .call(Request::get(table.deleted_route))
@@ -133,10 +133,10 @@ pub(super) async fn show_way_back(
         .ok()
         .and_then(|response| response.body);
     session.out.line(&match typed::<DeletedMounts>(table.deleted_route, &body.unwrap_or_default()) {
-        Err(_) => format!("An administrator can see whether this can be undone with: holdfast {command} list --deleted"),
+        Err(_) => format!("An administrator can see whether this can be undone with: holdfast {command} list --deleted{flag}"),
         Ok(deleted) if deleted.retention == 0 => "Its data is erased, because the cluster setting deleted_mount_retention is off.".to_owned(),
         Ok(deleted) => match deleted.mounts.iter().find(|one| one.path.trim_end_matches('/') == path) {
-            Some(one) => format!("This can be undone until {}: holdfast {command} undelete {path}", one.purge_time),
+            Some(one) => format!("This can be undone until {}: holdfast {command} undelete {}{flag}", one.purge_time, quoted(path)),
             None => return Ok(()),
         },
     })

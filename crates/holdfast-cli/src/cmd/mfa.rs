@@ -44,9 +44,10 @@ impl Mfa {
                 let path = format!("{TOTP}/admin-destroy");
                 session.call(Request::post(&path, body)).await?;
                 session.out.done(&format!(
-                    "Deleted the TOTP secret. Where MFA is enforced, the user must enroll again: `holdfast mfa enroll {} --for {}`",
+                    "Deleted the TOTP secret. Where MFA is enforced, the user must enroll again: `holdfast mfa enroll {} --for {}{}`",
                     quoted(&method),
-                    quoted(&user)
+                    quoted(&user),
+ session.namespace_flag()
                 ))
             }
         }
@@ -78,9 +79,10 @@ async fn enroll(session: &Session, method: &str, user: Option<&str>) -> Result<(
     let url = response.data().and_then(|data| data.get("url")?.as_str());
     let url = url.ok_or_else(|| {
         Failure::local(format!(
-            "already enrolled. To replace the TOTP secret, an administrator first runs `holdfast mfa remove {} {}`",
+            "already enrolled. To replace the TOTP secret, an administrator first runs `holdfast mfa remove {} {}{}`",
             quoted(method),
-            user.map_or_else(|| "USER".to_owned(), quoted)
+            user.map_or_else(|| "USER".to_owned(), quoted),
+ session.namespace_flag()
         ))
     })?;
     if session.out.is_json() {

@@ -3,7 +3,7 @@
 use super::kv::Location;
 use crate::cli::EXIT_FOUND;
 use crate::failure::Failure;
-use crate::output::plain_text;
+use crate::output::{plain_text, quoted};
 use crate::response::{data_of, elements, optional};
 use crate::session::Session;
 use clap::{Args, Subcommand};
@@ -104,11 +104,13 @@ impl Sync {
                 if out.is_json() {
                     out.body(response.body.as_ref())?;
                 }
+                let flag = session.namespace_flag();
                 for secret in associated(&response).values() {
-                    if let Some(advice) = advice(&pair.destination, secret) {
+                    if let Some(advice) = advice(&pair.destination, secret, &flag) {
                         let hint = format!(
-                            "The association is kept, and the server retries. To remove it: holdfast sync remove {} {}",
-                            pair.destination, pair.secret
+                            "The association is kept, and the server retries. To remove it: holdfast sync remove {} {}{flag}",
+                            quoted(&pair.destination),
+                            quoted(&pair.secret)
                         );
                         return Err(Failure::new(EXIT_FOUND, advice).with_hint(&hint));
                     }
@@ -152,9 +154,10 @@ async fn show(session: &Session) -> Result<(), Failure> {
             all.insert(destination, secrets.collect());
         }
     }
+    let flag = session.namespace_flag();
     let attention = all.iter().any(|(destination, list)| {
         let mut secrets = elements(list).iter();
-        secrets.any(|secret| advice(destination, secret).is_some())
+        secrets.any(|secret| advice(destination, secret, &flag).is_some())
     });
     if session.out.is_json() {
         session.out.json(&Json::Object(all))?;
@@ -170,7 +173,7 @@ async fn show(session: &Session) -> Result<(), Failure> {
                 let nothing = ["-", "-", "-", "-", ""].map(str::to_owned);
                 rows.push([vec![destination.clone()], Vec::from(nothing)].concat());
             }
-            rows.extend(secrets.iter().map(|secret| row(destination, secret)));
+            rows.extend(secrets.iter().map(|secret| row(destination, secret, &flag)));
         }
         let headings = [
             "Destination",
@@ -188,7 +191,7 @@ async fn show(session: &Session) -> Result<(), Failure> {
     Ok(())
 }
 
-fn row(destination: &str, secret: &Json) -> Vec<String> {
+fn row(destination: &str, secret: &Json, flag: &str) -> Vec<String> {
     let copies = elements(&secret["copies"]);
     let copy = match copies {
         [] => "-".to_owned(),
@@ -201,7 +204,7 @@ fn row(destination: &str, secret: &Json) -> Vec<String> {
         plain_text(&secret["sync_status"]).to_lowercase(),
         compared(&secret["updated_at"], OffsetDateTime::now_utc()),
         copy,
-        advice(destination, secret).unwrap_or_default(),
+        advice(destination, secret, flag).unwrap_or_default(),
     ]
 }
 
@@ -217,8 +220,8 @@ fn compared(time: &Json, now: OffsetDateTime) -> String {
 }
 
 /// What to do about a secret; `None` if nothing has to be done.
-fn advice(destination: &str, secret: &Json) -> Option<String> {
-    let path = plain_text(&secret["path"]);
+fn advice(destination: &str, secret: &Json, flag: &str) -> Option<String> {
+    let (destination, path) = (quoted(destination), quoted(&plain_text(&secret["path"])));
     let copies = secret["copies"].as_array().into_iter().flatten();
     let mut errors = copies.filter_map(|copy| {
         let error = copy["error"].as_str().filter(|error| !error.is_empty())?;
@@ -228,7 +231,7 @@ fn advice(destination: &str, secret: &Json) -> Option<String> {
         Some(error) if !error.is_empty() => error.to_owned(),
         _ => errors.next().unwrap_or_default(),
     };
-    let command = |rest: &str| format!("holdfast sync {rest}");
+    let command = |rest: &str| format!("holdfast sync {rest}{flag}");
     match secret["sync_status"].as_str().unwrap_or_default() {
         "SYNCED" | "PENDING" => None,
         "DRIFTED" | "CONFLICT" => {
@@ -274,15 +277,15 @@ mod tests {
             ("PENDING", None),
             (
                 "DRIFTED",
-                Some("holdfast sync add gh/web secret/app --force"),
+                Some("holdfast sync add gh/web secret/app --force --namespace t"),
             ),
             (
                 "ORPHANED",
-                Some("holdfast sync remove gh/web secret/app --delete-copy"),
+                Some("holdfast sync remove gh/web secret/app --delete-copy --namespace t"),
             ),
             ("EXTERNAL_SERVICE_ERROR", Some("app: changed")),
         ] {
-            let advice = advice("gh/web", &secret(status));
+            let advice = advice("gh/web", &secret(status), " --namespace t");
             assert_eq!(advice.is_some(), expected.is_some(), "{status}");
             assert!(
                 advice.unwrap_or_default().ends_with(expected.unwrap_or("")),

@@ -71,35 +71,36 @@ async fn list(session: &Session) -> Result<(), Failure> {
             "No unusual access."
         });
     }
-    let shown: Vec<String> = findings.iter().map(show).collect();
+    let flag = session.namespace_flag();
+    let shown: Vec<String> = findings.iter().map(|one| show(one, &flag)).collect();
     session.out.line(&shown.join("\n\n"))
 }
 
 /// A finding with the commands that may follow.
-fn show(finding: &Json) -> String {
+fn show(finding: &Json, flag: &str) -> String {
     let text = |field: &str| plain_text(&finding[field]);
     let time: String = text("last_time").chars().take(16).collect();
     let mut lines = vec![format!("{} UTC: {}.", time.replace('T', " "), text("text"))];
     lines.extend(secrets(finding));
     lines.push(format!(
-        "  If it is expected:  holdfast unusual expect {}",
+        "  If it is expected:  holdfast unusual expect {}{flag}",
         text("id")
     ));
     let (accessor, entity) = (text("accessor"), text("entity_id"));
     if !accessor.is_empty() {
         let accessor = quoted(&accessor);
         lines.push(format!(
-            "  Revoke the token:   holdfast token revoke --accessor {accessor}"
+            "  Revoke the token:   holdfast token revoke --accessor {accessor}{flag}"
         ));
     } else if !entity.is_empty() {
         let entity = quoted(&entity);
         lines.push(format!(
-            "  Revoke the caller:  holdfast incident revoke --entity {entity}"
+            "  Revoke the caller:  holdfast incident revoke --entity {entity}{flag}"
         ));
     }
     let secret = quoted(&plain_text(&finding["secrets"][0]));
     lines.push(format!(
-        "  Rotate the secret:  holdfast incident revoke --path {secret}"
+        "  Rotate the secret:  holdfast incident revoke --path {secret}{flag}"
     ));
     // Whoever chooses a name could otherwise add commands.
     let lines = lines.iter().map(|line| one_line(line));
@@ -146,10 +147,10 @@ mod tests {
         });
         let expected = "\
 2026-06-01 10:20 UTC: secret/a b was read by web for the first time; before only by db.
-  If it is expected:  holdfast unusual expect 0a1b2c3d4e
-  Revoke the token:   holdfast token revoke --accessor hfa.x
-  Rotate the secret:  holdfast incident revoke --path 'secret/a b'";
-        assert_eq!(show(&finding), expected);
+  If it is expected:  holdfast unusual expect 0a1b2c3d4e --namespace t
+  Revoke the token:   holdfast token revoke --accessor hfa.x --namespace t
+  Rotate the secret:  holdfast incident revoke --path 'secret/a b' --namespace t";
+        assert_eq!(show(&finding, " --namespace t"), expected);
     }
 
     #[test]
@@ -174,6 +175,6 @@ mod tests {
             "entity_id": "",
             "secrets": ["a"],
         });
-        assert_eq!(show(&finding).lines().count(), 3);
+        assert_eq!(show(&finding, "").lines().count(), 3);
     }
 }

@@ -74,8 +74,9 @@ pub(super) async fn export(session: &Session, dir: &Path) -> Result<(), Failure>
     }
     export.write("system", &text)?;
     let done = format!(
-        "Exported to {name}: {} objects. Compare with `holdfast diff {name}`.",
-        export.objects
+        "Exported to {name}: {} objects. Compare with `holdfast diff {name}{}`.",
+        export.objects,
+        session.namespace_flag()
     );
     session.out.done(&done)
 }

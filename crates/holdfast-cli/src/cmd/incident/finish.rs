@@ -1,7 +1,6 @@
 //! Does what is left after a credential was revoked, and prints the result.
 
 use super::changes::Changes;
-use super::namespace_flag;
 use super::plan::{Plan, print_some};
 use crate::cli::EXIT_INCOMPLETE;
 use crate::failure::Failure;
@@ -80,7 +79,7 @@ impl Contained {
             (false, false) => format!(
                 "the credential is revoked, but it may have reached more than this incident tracks, so the incident stays open. Find what it has read with `holdfast incident report`, rotate that, and run `holdfast incident close {}{}`",
                 left.id,
-                namespace_flag(session)
+                session.namespace_flag()
             ),
         };
         Err(Failure::new(EXIT_INCOMPLETE, text))
@@ -129,7 +128,7 @@ impl Contained {
             "\nRotate manually: {}. Run the command again to see which are left. If you know that they are safe, run `holdfast incident close {}{}`.",
             by_hand.len(),
             left.id,
-            namespace_flag(session)
+            session.namespace_flag()
         );
         session.out.line(&text)?;
         let states: BTreeMap<&str, &str> = left

@@ -10,7 +10,7 @@ mod verify;
 
 use crate::failure::Failure;
 use crate::input;
-use crate::output::{plain_text, quoted};
+use crate::output::plain_text;
 use crate::session::Session;
 use clap::{Args, Subcommand};
 use holdfast_client::{CallError, Request, Secret};
@@ -71,14 +71,6 @@ impl Incident {
                 session.out.done(&format!("Closed (if it was open): {id}"))
             }
         }
-    }
-}
-
-/// For the commands that the output suggests.
-fn namespace_flag(session: &Session) -> String {
-    match session.connection().namespace.as_str() {
-        "" => String::new(),
-        namespace => format!(" --namespace {}", quoted(namespace)),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::finish::Contained;
 use super::plan::{Plan, REACH, ask};
-use super::{Leaked, OPEN, namespace_flag, parse_time};
+use super::{Leaked, OPEN, parse_time};
 use crate::cmd::kv;
 use crate::failure::Failure;
 use crate::response::typed;
@@ -69,7 +69,7 @@ impl Revoke {
         if self.leaked.entity.is_some() && session.client.call(Request::get(&route)).await.is_ok() {
             plan.notes.push(format!(
                 "It has an open incident, whose secrets count as leaked again if you proceed. To see only what is left: `holdfast read {route}{}`",
-                namespace_flag(session)
+                session.namespace_flag()
             ));
         }
         if self.dry_run {
@@ -165,7 +165,7 @@ async fn contain(session: &Session, reach: &LeakedTokens, fields: &Json) -> Resu
             session.call(request).await?;
             session.out.done(&format!(
                 "Disabled the entity. After rotating its password or keys, re-enable it: `holdfast write {route} disabled=false{}`",
-                namespace_flag(session)
+                session.namespace_flag()
             ))?;
         }
         count = revoke_tokens(session, reach).await?;

@@ -36,16 +36,17 @@ impl SecretPath {
 }
 
 /// The `kv` command for a path that lacks the `data/` of the API, after an error about this path; otherwise nothing.
-pub(crate) fn suggestion(mount: &Mount, path: &str, dialect: Dialect) -> String {
-    let location = Location::new(mount, path, dialect).ok();
+pub(crate) fn suggestion(mount: &Mount, path: &str, session: &Session) -> String {
+    let location = Location::new(mount, path, session.dialect()).ok();
     let is_for_kv = |location: &Location| {
         let first = location.path.split('/').next().unwrap_or_default();
         location.is_versioned() && !first.is_empty() && !KV2_ROUTES.contains(&first)
     };
     match location.filter(is_for_kv) {
         Some(location) => format!(
-            ". For KV version 2, use `holdfast kv get {}` or `kv put`",
-            quoted(&location.shown())
+            ". For KV version 2, use `holdfast kv get {}{}` or `kv put`",
+            quoted(&location.shown()),
+            session.namespace_flag()
         ),
         None => String::new(),
     }

@@ -51,7 +51,7 @@ impl Get {
         let response = session
             .read(request)
             .await
-            .map_err(|failure| explain_deleted(failure, &location))
+            .map_err(|failure| explain_deleted(failure, &location, &session.namespace_flag()))
             .map_err(|failure| {
                 name_missing(failure, &format!("no secret at {}", location.shown()))
             })?;
@@ -135,7 +135,7 @@ fn name_missing(failure: Failure, text: &str) -> Failure {
 }
 
 /// For a deleted version, replaces the error text with one that names the version.
-fn explain_deleted(mut failure: Failure, location: &Location) -> Failure {
+fn explain_deleted(mut failure: Failure, location: &Location, flag: &str) -> Failure {
     let body = failure.body.clone().unwrap_or_default();
     let metadata = &body["data"]["metadata"];
     if location.is_versioned() && metadata.is_object() {
@@ -145,7 +145,7 @@ fn explain_deleted(mut failure: Failure, location: &Location) -> Failure {
         } else {
             let path = quoted(&location.shown());
             format!(
-                "version {version} is deleted; `holdfast kv undelete --versions {version} {path}` restores it"
+                "version {version} is deleted; `holdfast kv undelete --versions {version} {path}{flag}` restores it"
             )
         };
     }
@@ -178,17 +178,19 @@ mod tests {
                 serde_json::json!({ "version": 3, "destroyed": false }),
             )),
             &location,
+            " --namespace t",
         );
         assert!(
             deleted
                 .text
-                .contains("`holdfast kv undelete --versions 3 secret/app/db`"),
+                .contains("`holdfast kv undelete --versions 3 secret/app/db --namespace t`"),
             "{}",
             deleted.text
         );
         let destroyed = explain_deleted(
             failure(body(serde_json::json!({ "version": 3, "destroyed": true }))),
             &location,
+            "",
         );
         assert!(
             destroyed.text.contains("is destroyed"),
@@ -196,7 +198,7 @@ mod tests {
             destroyed.text
         );
         assert_eq!(
-            explain_deleted(failure(None), &location).text,
+            explain_deleted(failure(None), &location, "").text,
             "the server answered 404"
         );
     }

@@ -42,7 +42,7 @@ impl Learn {
             unread += found.refused.len();
             count += found.secrets.len();
             for secret in &found.secrets {
-                add(&mut builder, secret, &rotated);
+                add(&mut builder, secret, &rotated, &session.namespace_flag());
             }
         }
         if builder.is_empty() {
@@ -85,21 +85,21 @@ async fn rotated(session: &Session) -> BTreeSet<String> {
         .collect()
 }
 
-fn add(builder: &mut IndexBuilder, secret: &SecretValues, rotated: &BTreeSet<String>) {
+fn add(builder: &mut IndexBuilder, secret: &SecretValues, rotated: &BTreeSet<String>, flag: &str) {
     let path = &secret.path;
     let shown = quoted(path);
     for (key, value) in secret.values() {
         let field = quoted(&format!("{key}=-"));
         let rotate = if rotated.contains(path) {
-            format!("holdfast rotation run {shown}")
+            format!("holdfast rotation run {shown}{flag}")
         } else if secret.fields.len() > 1 && secret.is_versioned {
             // `put` would remove the other keys.
-            format!("holdfast kv patch {shown} {field}")
+            format!("holdfast kv patch {shown} {field}{flag}")
         } else if secret.fields.len() > 1 {
             // KV version 1 can only replace all keys.
-            format!("holdfast kv put {shown} @all-keys.json")
+            format!("holdfast kv put {shown} @all-keys.json{flag}")
         } else {
-            format!("holdfast kv put {shown} {field}")
+            format!("holdfast kv put {shown} {field}{flag}")
         };
         let owned = Owned {
             path: path.clone(),

@@ -69,11 +69,7 @@ impl<'a> PartialRestore<'a> {
             return out.line(&format!("Would restore {what}\nNothing was changed."));
         }
         let namespace = self.session.full_path("");
-        let flag = if namespace.is_empty() {
-            String::new()
-        } else {
-            format!(" --namespace {namespace}")
-        };
+        let flag = self.session.namespace_flag();
         let relative = path
             .strip_prefix(&namespace)
             .unwrap_or(&path)
