@@ -429,3 +429,81 @@ async fn suggested_undo_acts_in_the_namespace_of_the_mistake() {
         root.get("app/data/db").await.expect(404);
     }
 }
+
+#[tokio::test]
+async fn skipped_versions_are_not_reported_as_changed() {
+    let cluster = Cluster::ready(1).await;
+    let root = cluster.root(1);
+    run(&cluster, "secrets enable --path app --version 2 kv", "").await;
+    for _ in 0..2 {
+        run(&cluster, "kv put app/db a=1", "").await;
+    }
+    let policy = r#"path "app/undelete/*" { capabilities = ["update"] }"#;
+    post(&root, "sys/policies/acl/undo", json!({ "policy": policy })).await;
+    let mut created = root
+        .post("auth/token/create", json!({ "policies": ["undo"] }))
+        .await;
+    let token = created.body["auth"]["client_token"].take();
+    let restricted = format!(
+        "undelete --versions 9 app/db --token {}",
+        token.as_str().unwrap()
+    );
+    for (line, code, said, unsaid) in [
+        (
+            "destroy --versions 1 app/other",
+            0,
+            "no versions [1]",
+            "Destroyed",
+        ),
+        (
+            "destroy --versions 1,9 app/db",
+            0,
+            "Destroyed versions [1] ",
+            "[1, 9]",
+        ),
+        (
+            "destroy --versions 1 app/db",
+            0,
+            "Destroyed versions [1] ",
+            "warning",
+        ),
+        (
+            "delete --versions 2,9 app/db",
+            0,
+            "no versions [9]",
+            "[2, 9]",
+        ),
+        (
+            "undelete --versions 1 app/other",
+            2,
+            "do not exist",
+            "Restored",
+        ),
+        (
+            "undelete --versions 1 app/db --json",
+            2,
+            "destroyed",
+            "Restored",
+        ),
+        (
+            "undelete --versions 1,2 app/db",
+            2,
+            "Restored versions [2] ",
+            "[1, 2]",
+        ),
+        (
+            "undelete --versions 2 app/db",
+            0,
+            "Restored versions [2] ",
+            "exist",
+        ),
+        (&restricted, 0, "unless they do not exist", "error"),
+    ] {
+        let (exit, text) = outcome(&cluster, &format!("kv {line}")).await;
+        assert!(
+            exit == Some(code) && text.contains(said) && !text.contains(unsaid),
+            "{line}: {exit:?} {text}"
+        );
+    }
+    root.get("app/data/db").await.expect(200);
+}

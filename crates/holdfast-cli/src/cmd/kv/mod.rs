@@ -8,6 +8,7 @@ mod read;
 mod rollback;
 mod transfer;
 mod values;
+mod versions;
 mod write;
 
 pub(crate) use location::{Location, api_path, suggestion};
@@ -18,6 +19,7 @@ use crate::failure::Failure;
 use crate::session::Session;
 use clap::{Args, Subcommand};
 use serde_json::json;
+use versions::VersionChange;
 
 #[derive(Subcommand)]
 pub(crate) enum Kv {
@@ -26,9 +28,9 @@ pub(crate) enum Kv {
     Patch(write::Patch),
     Delete(write::Delete),
     /// Restore soft-deleted versions.
-    Undelete(write::Versions),
+    Undelete(versions::Versions),
     /// Permanently delete versions.
-    Destroy(write::Versions),
+    Destroy(versions::Versions),
     List(read::List),
     Rollback(rollback::Rollback),
     /// Move or rename a secret or a folder, with all versions and metadata.
@@ -68,8 +70,8 @@ impl Kv {
             Self::Put(command) => command.run(session).await,
             Self::Patch(command) => command.run(session).await,
             Self::Delete(command) => command.run(session).await,
-            Self::Undelete(command) => command.run(session, "undelete", "Restored").await,
-            Self::Destroy(command) => command.run(session, "destroy", "Destroyed").await,
+            Self::Undelete(command) => command.run(session, VersionChange::Undelete).await,
+            Self::Destroy(command) => command.run(session, VersionChange::Destroy).await,
             Self::List(command) => command.run(session).await,
             Self::Rollback(command) => command.run(session).await,
             Self::Mv(command) => command.run(session, &transfer::MOVE).await,

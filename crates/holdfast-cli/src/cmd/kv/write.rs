@@ -1,8 +1,9 @@
-//! `holdfast kv put | patch | delete | undelete | destroy`.
+//! `holdfast kv put | patch | delete`.
 
 use super::SecretPath;
 use super::location::Location;
 use super::rollback::stored_version;
+use super::versions::{VersionChange, Versions};
 use crate::cli::EXIT_REFUSED;
 use crate::cmd::paths::{confirm_delete, confirm_write, is_empty, print_response};
 use crate::failure::Failure;
@@ -75,15 +76,6 @@ pub(crate) struct Delete {
     /// Also delete the secret from its secrets sync destinations.
     #[arg(long, conflicts_with = "versions")]
     delete_copies: bool,
-}
-
-#[derive(Args)]
-pub(crate) struct Versions {
-    #[command(flatten)]
-    path: SecretPath,
-    /// Version numbers, separated by commas.
-    #[arg(long, value_name = "NUMBERS", value_delimiter = ',', required = true)]
-    versions: Vec<u64>,
 }
 
 impl Put {
@@ -205,7 +197,7 @@ impl Delete {
         if !self.versions.is_empty() {
             let Self { path, versions, .. } = self;
             let versions = Versions { path, versions };
-            return versions.run(session, "delete", "Deleted").await;
+            return versions.run(session, VersionChange::Delete).await;
         }
         let location = self.path.locate(session).await?;
         let mut request = Request::delete(&location.route("data"));
@@ -216,24 +208,5 @@ impl Delete {
         session.call(request).await?;
         let text = format!("Deleted (if it existed): {}", location.shown());
         confirm_delete(session, &text, &location.route("data"))
-    }
-}
-
-impl Versions {
-    pub(super) async fn run(
-        self,
-        session: &Session,
-        kind: &str,
-        done: &str,
-    ) -> Result<(), Failure> {
-        let (location, versions) = (self.path.locate(session).await?, self.versions);
-        location.require_versions()?;
-        let request = Request::post(&location.route(kind), json!({ "versions": versions }));
-        session.call(request).await?;
-        let text = format!("{done} versions {versions:?} of {}", location.shown());
-        match kind {
-            "delete" => confirm_delete(session, &text, &location.route("data")),
-            _ => confirm_write(session, &text, &location.route(kind)),
-        }
     }
 }
