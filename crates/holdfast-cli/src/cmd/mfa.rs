@@ -47,7 +47,7 @@ impl Mfa {
                     "Deleted the TOTP secret. Where MFA is enforced, the user must enroll again: `holdfast mfa enroll {} --for {}{}`",
                     quoted(&method),
                     quoted(&user),
- session.namespace_flag()
+                    session.namespace_flag()
                 ))
             }
         }
@@ -82,7 +82,7 @@ async fn enroll(session: &Session, method: &str, user: Option<&str>) -> Result<(
             "already enrolled. To replace the TOTP secret, an administrator first runs `holdfast mfa remove {} {}{}`",
             quoted(method),
             user.map_or_else(|| "USER".to_owned(), quoted),
- session.namespace_flag()
+            session.namespace_flag()
         ))
     })?;
     if session.out.is_json() {
