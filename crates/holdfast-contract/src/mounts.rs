@@ -276,7 +276,7 @@ impl MountEntry {
             return Ok(());
         }
         Err(Refusal::Invalid(format!(
-            "this mount is paused after a restore, so it changes no external system, accepts no one-time code and signs no certificate or CRL; run `holdfast operator resume --mount {}`",
+            "this mount is paused after a restore, so it changes no external system, accepts no one-time code and signs no certificate or CRL; run `holdfast operator resume --mount {}` in its namespace",
             self.path.trim_end_matches('/')
         )))
     }

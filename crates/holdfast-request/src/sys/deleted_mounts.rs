@@ -5,6 +5,7 @@ use super::remount;
 use crate::background::removal;
 use crate::background::retained::{self, RetainedMount};
 use crate::base::{mount_copies, mount_retention};
+use crate::features::leases::give_up_command;
 use crate::features::quotas;
 use holdfast_barrier::Txn;
 use holdfast_contract::fields::{in_path, text};
@@ -160,7 +161,7 @@ fn undelete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
             .any(|other| !other.entry.is_paused)
     {
         mount_copies::pause(ctx.txn, ctx.namespace, &mut entry, retained.deleted_ms)?;
-        warnings.push(format!("It is paused, because a copy of it has been in use. See `holdfast operator resume --mount {to} --dry-run`."));
+        warnings.push(format!("It is paused, because a copy of it has been in use. See `holdfast operator resume --mount {to} --dry-run` in this namespace."));
     }
     removal::undo(ctx, ctx.namespace, &entry)?;
     if entry.path != old.path {
@@ -212,8 +213,8 @@ fn wait_for_leases(ctx: &mut SysContext<'_>, mount: &MountEntry) -> Result<(), R
     }
     // The CLI recognizes the start of this text, and waits.
     Err(Refusal::Invalid(format!(
-        "the mount's leases are still being revoked ({} left); try again. If an external system refuses, give them up with `holdfast lease revoke --force --removed --prefix {}`",
+        "the mount's leases are still being revoked ({} left); try again. If an external system refuses, give them up with `{}`",
         leases::count(ctx.txn, ctx.namespace, mount.id)?,
-        mount.path.trim_end_matches('/')
+        give_up_command(ctx.txn, ctx.namespace, mount)?
     )))
 }

@@ -27,10 +27,11 @@ use holdfast_access::tokens::{exists, is_valid};
 use holdfast_barrier::{Freshness, Tally, Txn};
 use holdfast_contract::{
     Client, Lease, LeaseHandlers, LeaseState, Lookups, MountEntry, Namespace, Refusal, Reply,
-    SharedStep, mounts,
+    SharedStep, mounts, namespaces,
 };
 use holdfast_lease::{LeaseId, leases};
 use holdfast_machine::Priority;
+use holdfast_sanitize::shell_word;
 use holdfast_types::{CanonPath, MountId, NamespaceId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -238,26 +239,49 @@ pub(crate) async fn revoke_by_id(
 /// The error for the client when the secret of a revoked lease could not be removed.
 async fn not_removed(base: &Base, namespace: NamespaceId, mount: MountId, why: &str) -> Refusal {
     let text = match left_by_removed(base, namespace, mount).await {
-        Ok(Some((path, count))) => format!(
-            "{path}/ is disabled, but its secrets in another system could not be removed yet ({count} left): {why}. The cluster keeps trying. To give up: `holdfast lease revoke --force --removed --prefix {path}`"
+        Ok(Some((path, count, command))) => format!(
+            "{path}/ is disabled, but its secrets in another system could not be removed yet ({count} left): {why}. The cluster keeps trying. To give up: `{command}`"
         ),
         _ => format!("lease is revoked, but its secret could not be removed yet: {why}"),
     };
     Refusal::Upstream(text)
 }
 
-/// The path of a removed mount and the number of its leases; `None` if the mount was not removed.
+/// The command that gives up the leases of a removed mount.
+pub(crate) fn give_up_command(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    mount: &MountEntry,
+) -> Result<String, Refusal> {
+    let word = |path: &str| shell_word(path.trim_end_matches('/'));
+    let command = format!(
+        "holdfast lease revoke --force --removed --prefix {}",
+        word(&mount.path)
+    );
+    match namespaces::by_id(txn, namespace)? {
+        Some(_) if namespace == NamespaceId::ROOT => Ok(command),
+        Some(own) => Ok(format!("{command} --namespace {}", word(&own.path))),
+        None => Err(Refusal::Invalid("the namespace was deleted".to_owned())),
+    }
+}
+
+/// The path of a removed mount, the number of its leases and [`give_up_command`]; `None` if the mount was not removed.
 async fn left_by_removed(
     base: &Base,
     namespace: NamespaceId,
     mount: MountId,
-) -> Result<Option<(String, usize)>, Refusal> {
+) -> Result<Option<(String, usize, String)>, Refusal> {
     let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
     let Some((mount, true)) = mounts::by_id(&mut txn, namespace, mount)? else {
         return Ok(None);
     };
     let count = leases::count(&mut txn, namespace, mount.id)?;
-    Ok(Some((mount.path.trim_end_matches('/').to_owned(), count)))
+    let path = mount.path.trim_end_matches('/').to_owned();
+    Ok(Some((
+        path,
+        count,
+        give_up_command(&mut txn, namespace, &mount)?,
+    )))
 }
 
 /// Removes the secret of a revoked lease, then deletes the lease. A failure is stored, and the leader retries

@@ -169,6 +169,21 @@ async fn undelete_waits_until_the_leases_are_revoked() {
     assert_eq!(accounts("undelete"), 1);
 }
 
+#[tokio::test]
+async fn suggested_revocation_names_the_namespace() {
+    let cluster = TestCluster::open().await;
+    cluster.post("sys/namespaces/t", json!({})).await;
+    cluster.post("t/sys/namespaces/u", json!({})).await;
+    let mount = json!({ "type": "accounts", "options": { "system": "suggested" } });
+    cluster.post("t/u/sys/mounts/db", mount).await;
+    cluster.data("t/u/db/creds/a").await;
+    with_system("suggested", |system| system.down = true);
+    let command = "`holdfast lease revoke --force --removed --prefix db --namespace t/u`";
+    expect_text(cluster.delete("t/u/sys/mounts/db").await, command);
+    let undelete = cluster.write("t/u/sys/deleted-mounts/db", json!({}));
+    expect_text(undelete.await, command);
+}
+
 /// A namespace with two auth methods. The first has quotas and an external group.
 async fn tenant() -> TestCluster {
     let cluster = TestCluster::open().await;
