@@ -302,8 +302,10 @@ impl<'a> Archiver<'a> {
                 let before = ArchiveStatus::load(txn, name)?;
                 let mut status = before.clone();
                 change(&mut status);
+                // Only an upload ends a failure. Storing it again gives the leader of an idle cluster something to upload.
+                let must_store = status != before || status.failure.is_some();
                 // The status belongs to the next leader.
-                if status != before && !self.must_stop.load(Relaxed) {
+                if must_store && !self.must_stop.load(Relaxed) {
                     txn.store(&ArchiveStatus::name(name), &status)?;
                 }
                 Ok(())

@@ -4,6 +4,7 @@ use crate::fixture::{TestCluster, expect_refusal};
 use serde_json::json;
 use std::fs;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::time::{Instant, interval, sleep};
 
@@ -22,6 +23,10 @@ async fn next_base(cluster: &TestCluster, after: &serde_json::Value) {
 
 /// Runs a test beside a leader that archives. It gets the folder of the segments.
 async fn with_backup(test: impl AsyncFnOnce(&TestCluster, &Path)) {
+    with_backup_while(&AtomicBool::new(true), test).await;
+}
+
+async fn with_backup_while(leads: &AtomicBool, test: impl AsyncFnOnce(&TestCluster, &Path)) {
     let (cluster, dir) = (TestCluster::open().await, tempfile::tempdir().unwrap());
     let leader = cluster.node_in(&dir).await;
     cluster
@@ -38,7 +43,7 @@ async fn with_backup(test: impl AsyncFnOnce(&TestCluster, &Path)) {
         test(&cluster, &paths.find(|path| path.is_dir()).unwrap()).await;
     };
     tokio::select! {
-        () = Box::pin(leader.0.run_snapshots(|| true)) => unreachable!(),
+        () = Box::pin(leader.0.run_snapshots(|| leads.load(Relaxed))) => unreachable!(),
         () = Box::pin(tested) => {}
     }
 }
@@ -96,6 +101,44 @@ async fn failing_destination_gets_a_bounded_queue_and_then_a_new_base() {
             [&healed["archive_gaps"], &healed["archive_error"]],
             [&json!(1), &json!("")]
         );
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_leader_clears_the_failure_that_its_predecessor_reported() {
+    let leads = AtomicBool::new(true);
+    with_backup_while(&leads, async |cluster, folder| {
+        let until_failing = async |is_failing: bool| {
+            let (deadline, mut pace) = (Instant::now() + 10 * SECOND, interval(SECOND / 10));
+            loop {
+                let status = cluster.node.data(&cluster.root, STATUS).await;
+                if (status["archive_error"] != "") == is_failing {
+                    return status;
+                }
+                assert!(pace.tick().await < deadline, "{status:?}");
+            }
+        };
+        let moved = folder.with_extension("moved");
+        fs::rename(folder, &moved).unwrap();
+        fs::write(folder, "").unwrap();
+        cluster.post("cubbyhole/a", json!({ "k": "v" })).await;
+        let failing = until_failing(true).await;
+
+        // The former leader uploads all changes, but may no longer store the status.
+        leads.store(false, Relaxed);
+        fs::remove_file(folder).unwrap();
+        fs::rename(&moved, folder).unwrap();
+        let count = || folder.read_dir().unwrap().count();
+        let (before, deadline) = (count(), Instant::now() + 10 * SECOND);
+        // One segment has the write, and one the failure.
+        while count() < before + 2 {
+            assert!(Instant::now() < deadline, "the last segments are missing");
+            sleep(SECOND).await;
+        }
+        leads.store(true, Relaxed);
+        let healed = until_failing(false).await;
+        assert_eq!(healed["last_snapshot_url"], failing["last_snapshot_url"]);
     })
     .await;
 }
