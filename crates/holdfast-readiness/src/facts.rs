@@ -281,6 +281,12 @@ impl Facts {
         }
     }
 
+    /// Whether the leader is still examining a restore or a quorum recovery.
+    #[must_use]
+    pub fn is_repairing(&self) -> bool {
+        self.recovery.as_ref().is_ok_and(|status| status.repairing)
+    }
+
     /// The seconds since a time in a response; negative for the future.
     pub(crate) fn age_s(&self, time: &str) -> Fact<i64> {
         let time = OffsetDateTime::parse(time, &Rfc3339)

@@ -155,3 +155,39 @@ impl Report {
         report
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::FactSource;
+    use futures::FutureExt as _;
+    use serde_json::{Value as Json, json};
+
+    type Answer = Result<Option<Json>, String>;
+
+    impl FactSource for Answer {
+        async fn get(&self, _: Option<&str>, _: &str, _: &[(&str, &str)]) -> Self {
+            self.clone()
+        }
+    }
+
+    #[test]
+    fn recovery_is_in_doubt_while_revived_keys_may_be_hidden() {
+        let status = |repairing: bool| {
+            Ok(Some(json!({
+                "repairing": repairing, "lost_after": [], "differences": [], "paused_mounts": [], "deleted_mount_retention": 1,
+            })))
+        };
+        for (answer, is_in_doubt) in [
+            (status(false), false),
+            (status(true), true),
+            (Err("permission denied".to_owned()), true),
+            (Ok(None), false),
+        ] {
+            let facts = Facts::collect(&answer).now_or_never().unwrap();
+            let mut checked = Checked::default();
+            let is_unread = rules::recovery(&facts, &mut checked).is_err();
+            assert_eq!(is_unread || checked.is_in_doubt, is_in_doubt, "{answer:?}");
+        }
+    }
+}

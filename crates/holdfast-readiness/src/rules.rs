@@ -400,16 +400,14 @@ fn retired_keys(facts: &Facts, status: &RecoveryStatus, checked: &mut Checked) {
 /// Mostly advice: the cluster cannot tell which of the restored differences were intended.
 pub(crate) fn recovery(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     const DONE: &str = "when all of these are done: holdfast delete sys/restore/status";
-    let Ok(status) = facts
-        .recovery
-        .as_ref()
-        .map_err(|why| checked.skip_harmless(why))
-    else {
+    if let Err(why @ Unknown::Unsupported(_)) = &facts.recovery {
+        checked.skip_harmless(why);
         return Ok(());
-    };
+    }
+    let status = facts.recovery.as_ref()?;
     retired_keys(facts, status, checked);
     if status.repairing {
-        checked.skip_harmless("the leader has not yet examined the last restore or quorum recovery; check again in a minute");
+        checked.skip("the leader has not yet examined the last restore or quorum recovery; check again in a minute");
     }
     for time in &status.lost_after {
         checked.add(Weight::Advice, format!("A restore or a quorum recovery has lost changes after {time}, and it is not known which"),

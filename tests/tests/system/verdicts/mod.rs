@@ -5,6 +5,7 @@
     reason = "helpers of tests fail the test that calls them"
 )]
 
+mod after_restore;
 pub(crate) mod deployments;
 pub(crate) mod faults;
 mod one_node;

@@ -62,7 +62,7 @@ async fn documented_policy_is_necessary(cluster: &Cluster) {
         assert!(has(&report, "not_checked", rule, path), "{line}: {report}");
         assert_eq!(
             code == 0,
-            ["game days", "key holders", "recovery"].contains(&rule),
+            ["game days", "key holders"].contains(&rule),
             "{line}"
         );
     }

@@ -4,11 +4,15 @@ mod facts;
 
 use crate::cli::EXIT_FOUND;
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::output::{Output, print_stderr};
 use crate::session::Session;
 use clap::Args;
 use holdfast_readiness::{Facts, Finding, Report, Weight};
 use serde_json::{Value as Json, json};
+use std::time::Duration;
+
+/// How often the facts are read again, a second apart, while the leader examines a restore.
+const REPAIR_RETRIES: u32 = 10;
 
 /// Check production readiness, and list the findings by severity with their remedies.
 ///
@@ -38,12 +42,28 @@ impl Check {
             passed,
             rehearsed,
             has_failed,
-        } = Report::of(&Facts::collect(session).await);
+        } = Report::of(&settled_facts(session).await);
         show(session.out, &findings, &unchecked, &passed, &rehearsed)?;
         if !has_failed {
             return Ok(());
         }
         Err(Failure::new(EXIT_FOUND, ""))
+    }
+}
+
+/// A script checks right after a restore, and the cluster needs a moment to find the keys that it has revived.
+async fn settled_facts(session: &Session) -> Facts {
+    let mut retries = 0;
+    loop {
+        let facts = Facts::collect(session).await;
+        if !facts.is_repairing() || retries == REPAIR_RETRIES {
+            return facts;
+        }
+        if retries == 0 && !session.out.is_json() {
+            print_stderr("Waiting: the leader is examining the last restore or quorum recovery");
+        }
+        retries += 1;
+        tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }
 
