@@ -209,12 +209,7 @@ impl<'a> Archiver<'a> {
         Ok(Some(collector))
     }
 
-    /// Searches from shortly before each of the times, because a chain can have too many segments to list in seconds.
-    async fn last_segment(
-        &self,
-        anchor: &SegmentName,
-        times_ms: [u64; 2],
-    ) -> Result<Option<Vec<u8>>, String> {
+    async fn is_base_present(&self, anchor: &SegmentName) -> Result<bool, String> {
         let (destination, folder) = (&self.saver.destination, &self.folder);
         for path in anchor
             .base_path(folder)
@@ -226,8 +221,35 @@ impl<'a> Archiver<'a> {
                 .await?
                 .contains(&path)
             {
-                return Ok(None);
+                return Ok(false);
             }
+        }
+        Ok(true)
+    }
+
+    /// Audits look only at the newest base, so the next one would hide that the destination was emptied.
+    async fn audit_previous_base(&self) -> Result<(), Refusal> {
+        let status = ArchiveStatus::load(&mut self.begin()?, &self.saver.name)?;
+        if let Some(anchor) = status.anchor().filter(|_| !status.is_broken)
+            && !self
+                .is_base_present(&anchor)
+                .await
+                .map_err(Refusal::Unavailable)?
+        {
+            self.record_gap("the destination has lost files").await;
+        }
+        Ok(())
+    }
+
+    /// Searches from shortly before each of the times, because a chain can have too many segments to list in seconds.
+    async fn last_segment(
+        &self,
+        anchor: &SegmentName,
+        times_ms: [u64; 2],
+    ) -> Result<Option<Vec<u8>>, String> {
+        let (destination, folder) = (&self.saver.destination, &self.folder);
+        if !self.is_base_present(anchor).await? {
+            return Ok(None);
         }
         for time_ms in times_ms {
             let from = time_text(time_ms.saturating_sub(2000 * IDLE_INTERVAL.as_secs()));
@@ -504,6 +526,9 @@ impl ActiveChain<'_> {
             sleep(RETRY_PAUSE).await;
         }
         *archiver.result.lock() = Some(Ok(()));
+        if let Err(error) = archiver.audit_previous_base().await {
+            tracing::warn!(%error, "cannot check the previous base of a continuous backup");
+        }
         let is_late = !self.has_base.swap(true, Relaxed)
             && snapshot.header.time_ms > archiver.archived_ms.load(Relaxed) + CHANGEOVER_MS_MAX;
         if is_late {

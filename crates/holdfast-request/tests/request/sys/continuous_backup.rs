@@ -169,6 +169,25 @@ async fn key_rotation_counts_as_a_gap_only_during_an_outage() {
     .await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn new_base_does_not_hide_that_the_destination_was_emptied() {
+    with_backup(async |cluster, folder| {
+        let status = || cluster.node.data(&cluster.root, STATUS);
+        let run = "sys/storage/raft/snapshot-auto/run/main";
+        for (cause, is_emptied, gaps) in [(run, false, 0), ("sys/rotate", true, 1), (run, true, 2)]
+        {
+            let before = status().await;
+            if is_emptied {
+                fs::remove_dir_all(folder.parent().unwrap()).unwrap();
+            }
+            cluster.post(cause, json!({})).await;
+            next_base(cluster, &before["last_snapshot_url"]).await;
+            assert_eq!(status().await["archive_gaps"], gaps, "{cause}");
+        }
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn archive_that_is_too_long_is_refused() {
     let cluster = TestCluster::open().await;
