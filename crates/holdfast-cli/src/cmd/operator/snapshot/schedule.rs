@@ -47,7 +47,7 @@ pub(crate) enum Schedule {
 pub(crate) struct Set {
     /// Name of the schedule.
     name: String,
-    /// Interval between snapshots, such as 1h. Required unless you pass --continuous.
+    /// Interval between snapshots, such as 1h. Required unless you pass --continuous for an existing schedule.
     #[arg(long, value_name = "TIME", required_unless_present = "continuous")]
     every: Option<String>,
     /// Also archive every change within seconds, for `restore --at`. An existing schedule stays
