@@ -61,7 +61,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: provider
-          image: "holdfast:0.4.0-dev"
+          image: "holdfast:0.4.0"
           imagePullPolicy: IfNotPresent
           resources:
             limits:

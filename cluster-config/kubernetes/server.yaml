@@ -119,7 +119,7 @@ spec:
               app.kubernetes.io/name: holdfast
       containers:
         - name: holdfast
-          image: "holdfast:0.4.0-dev"
+          image: "holdfast:0.4.0"
           imagePullPolicy: IfNotPresent
           resources:
             limits:
