@@ -119,7 +119,7 @@ spec:
               app.kubernetes.io/name: holdfast
       containers:
         - name: holdfast
-          image: "holdfast:0.4.0"
+          image: "holdfast:0.4.1-dev"
           imagePullPolicy: IfNotPresent
           resources:
             limits:
