@@ -20,7 +20,7 @@ use holdfast_barrier::{Freshness, Txn, TxnError};
 use holdfast_contract::{Refusal, mounts};
 use holdfast_types::NamespaceId;
 use parking_lot::Mutex;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -42,6 +42,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// Time for the last uploads of a node that must stop.
 const DRAIN_TIME: Duration = Duration::from_secs(3);
+const LOST_FILES: &str = "the destination has lost files";
 
 type Leads<'a> = &'a (dyn Fn() -> bool + Sync);
 
@@ -84,6 +85,8 @@ struct Archiver<'a> {
     unseal: u64,
     /// See [`ArchivedUntil`].
     archived_ms: Arc<AtomicU64>,
+    /// For each chain that this archiver has written since the newest base, the last index that reached the destination.
+    uploaded: Mutex<BTreeMap<u64, u64>>,
     /// Of the last use of the destination.
     result: Mutex<Option<Result<(), String>>>,
     must_stop: AtomicBool,
@@ -105,6 +108,7 @@ impl<'a> Archiver<'a> {
             unseal: txn.unseal().number(),
             saver,
             archived_ms,
+            uploaded: Mutex::default(),
             result: Mutex::default(),
             must_stop: AtomicBool::new(false),
         })
@@ -156,13 +160,13 @@ impl<'a> Archiver<'a> {
                 .unwrap_or_else(|| Ok(self.begin()?.begin_chain()?))
             {
                 Ok(collector) => {
+                    self.note_uploaded(collector.chain().id(), 0);
                     let active = ActiveChain {
                         archiver: self,
                         chain: collector.chain().clone(),
                         queue: Mutex::default(),
                         has_base,
                         has_ended: AtomicBool::new(false),
-                        uploaded: AtomicU64::new(0),
                         audit_at: Mutex::new(Instant::now() + AUDIT_INTERVAL),
                     };
                     tokio::join!(biased; active.collect(collector), active.upload(), Box::pin(active.save_bases()));
@@ -193,6 +197,7 @@ impl<'a> Archiver<'a> {
             .map_err(Refusal::Unavailable)?;
         let collector = match file.as_deref().map(Segment::parse) {
             Some(Ok(last)) if last.name().chain == anchor.chain => {
+                self.note_uploaded(anchor.chain, last.name().upto);
                 fresh().await?.resume_chain(&last)?
             }
             _ => None,
@@ -227,18 +232,33 @@ impl<'a> Archiver<'a> {
         Ok(true)
     }
 
-    /// Audits look only at the newest base, so the next one would hide that the destination was emptied.
-    async fn audit_previous_base(&self) -> Result<(), Refusal> {
-        let status = ArchiveStatus::load(&mut self.begin()?, &self.saver.name)?;
-        if let Some(anchor) = status.anchor().filter(|_| !status.is_broken)
-            && !self
-                .is_base_present(&anchor)
-                .await
-                .map_err(Refusal::Unavailable)?
-        {
-            self.record_gap("the destination has lost files").await;
+    fn note_uploaded(&self, chain: u64, index: u64) {
+        let mut all = self.uploaded.lock();
+        let upto = all.entry(chain).or_default();
+        *upto = index.max(*upto);
+    }
+
+    /// Whether the destination lacks the newest base, or a segment after it.
+    async fn has_lost_files(&self) -> Result<bool, Refusal> {
+        let (destination, folder) = (&self.saver.destination, &self.folder);
+        let anchor = ArchiveStatus::load(&mut self.begin()?, &self.saver.name)?.anchor();
+        let Some((anchor, base)) =
+            anchor.and_then(|anchor| anchor.base_path(folder).map(|base| (anchor, base)))
+        else {
+            return Ok(false);
+        };
+        // A listing can miss a segment that is added meanwhile and have the next one, so only earlier ones count.
+        let uploaded = self.uploaded.lock().get(&anchor.chain).copied();
+        let mut paths = BTreeSet::new();
+        for (prefix, from) in [(&base, ""), (folder, &anchor.time)] {
+            let listed = destination.paths(prefix, from..LAST_NAME).await;
+            paths.extend(listed.map_err(Refusal::Unavailable)?);
         }
-        Ok(())
+        let spans = ArchiveCatalog::new(&paths, None).spans;
+        Ok(!spans.iter().any(|span| {
+            span.from == anchor
+                && uploaded.map_or(span.after_hole.is_none(), |upto| span.until.upto >= upto)
+        }))
     }
 
     /// Searches from shortly before each of the times, because a chain can have too many segments to list in seconds.
@@ -353,8 +373,6 @@ pub(super) struct ActiveChain<'a> {
     queue: Mutex<VecDeque<(Arc<NewSegment>, u64)>>,
     has_base: AtomicBool,
     has_ended: AtomicBool,
-    /// The last index that this node has uploaded.
-    uploaded: AtomicU64,
     audit_at: Mutex<Instant>,
 }
 
@@ -439,7 +457,8 @@ impl ActiveChain<'_> {
                 if matches!(before, Some(Err(_))) {
                     *self.audit_at.lock() = Instant::now();
                 }
-                self.uploaded.store(segment.name.upto, Relaxed);
+                self.archiver
+                    .note_uploaded(self.chain.id(), segment.name.upto);
                 self.queue.lock().pop_front();
                 self.note_archived(until_ms);
             } else {
@@ -473,33 +492,9 @@ impl ActiveChain<'_> {
             return Ok(());
         }
         *self.audit_at.lock() = Instant::now() + AUDIT_INTERVAL;
-        let (Archiver { saver, folder, .. }, uploaded) =
-            (self.archiver, self.uploaded.load(Relaxed));
-        let anchor = ArchiveStatus::load(&mut self.archiver.begin()?, &saver.name)?.anchor();
-        let Some((anchor, base)) =
-            anchor.and_then(|anchor| anchor.base_path(folder).map(|base| (anchor, base)))
-        else {
-            return Ok(());
-        };
-        let mut paths = BTreeSet::new();
-        for (prefix, from) in [(&base, ""), (folder, &anchor.time)] {
-            paths.extend(
-                saver
-                    .destination
-                    .paths(prefix, from..LAST_NAME)
-                    .await
-                    .map_err(Refusal::Unavailable)?,
-            );
-        }
-        if !ArchiveCatalog::new(&paths, None)
-            .spans
-            .iter()
-            .any(|span| span.from == anchor && span.until.upto >= uploaded)
-        {
+        if self.archiver.has_lost_files().await? {
             self.has_base.store(false, Relaxed);
-            self.archiver
-                .record_gap("the destination has lost files")
-                .await;
+            self.archiver.record_gap(LOST_FILES).await;
         }
         Ok(())
     }
@@ -526,9 +521,6 @@ impl ActiveChain<'_> {
             sleep(RETRY_PAUSE).await;
         }
         *archiver.result.lock() = Some(Ok(()));
-        if let Err(error) = archiver.audit_previous_base().await {
-            tracing::warn!(%error, "cannot check the previous base of a continuous backup");
-        }
         let is_late = !self.has_base.swap(true, Relaxed)
             && snapshot.header.time_ms > archiver.archived_ms.load(Relaxed) + CHANGEOVER_MS_MAX;
         if is_late {
@@ -536,6 +528,14 @@ impl ActiveChain<'_> {
                 schedule = archiver.saver.name,
                 "continuous backup has a base again, after more than its RPO"
             );
+        }
+        // Later audits begin at the new base, which would hide a loss before it.
+        match archiver.has_lost_files().await {
+            Ok(true) => archiver.record_gap(LOST_FILES).await,
+            Ok(false) => {}
+            Err(error) => {
+                tracing::warn!(%error, "cannot check the previous base of a continuous backup");
+            }
         }
         let change = |status: &mut ArchiveStatus| {
             status.gaps += u64::from(is_late && !status.is_broken && !status.anchor.is_empty());
@@ -545,6 +545,9 @@ impl ActiveChain<'_> {
         archiver
             .change_status(change)
             .await
-            .map_err(|why| why.to_string())
+            .map_err(|why| why.to_string())?;
+        let mut uploaded = archiver.uploaded.lock();
+        uploaded.retain(|chain, _| *chain == self.chain.id());
+        Ok(())
     }
 }

@@ -1,9 +1,10 @@
 //! The limits of a continuous backup, in virtual time.
 
-use crate::fixture::{TestCluster, expect_refusal};
+use crate::fixture::{Node, TestCluster, expect_refusal};
+use holdfast_barrier::snapshot::continuous::SegmentName;
 use serde_json::json;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::time::{Instant, interval, sleep};
@@ -23,10 +24,11 @@ async fn next_base(cluster: &TestCluster, after: &serde_json::Value) {
 
 /// Runs a test beside a leader that archives. It gets the folder of the segments.
 async fn with_backup(test: impl AsyncFnOnce(&TestCluster, &Path)) {
+    let test = async |cluster: &TestCluster, _: &Node, folder: &Path| test(cluster, folder).await;
     with_backup_while(&AtomicBool::new(true), test).await;
 }
 
-async fn with_backup_while(leads: &AtomicBool, test: impl AsyncFnOnce(&TestCluster, &Path)) {
+async fn with_backup_while(leads: &AtomicBool, test: impl AsyncFnOnce(&TestCluster, &Node, &Path)) {
     let (cluster, dir) = (TestCluster::open().await, tempfile::tempdir().unwrap());
     let leader = cluster.node_in(&dir).await;
     cluster
@@ -40,7 +42,12 @@ async fn with_backup_while(leads: &AtomicBool, test: impl AsyncFnOnce(&TestClust
             .read_dir()
             .unwrap()
             .map(|entry| entry.unwrap().path());
-        test(&cluster, &paths.find(|path| path.is_dir()).unwrap()).await;
+        test(
+            &cluster,
+            &leader,
+            &paths.find(|path| path.is_dir()).unwrap(),
+        )
+        .await;
     };
     tokio::select! {
         () = Box::pin(leader.0.run_snapshots(|| leads.load(Relaxed))) => unreachable!(),
@@ -108,7 +115,7 @@ async fn failing_destination_gets_a_bounded_queue_and_then_a_new_base() {
 #[tokio::test(start_paused = true)]
 async fn idle_leader_clears_the_failure_that_its_predecessor_reported() {
     let leads = AtomicBool::new(true);
-    with_backup_while(&leads, async |cluster, folder| {
+    with_backup_while(&leads, async |cluster, _, folder| {
         let until_failing = async |is_failing: bool| {
             let (deadline, mut pace) = (Instant::now() + 10 * SECOND, interval(SECOND / 10));
             loop {
@@ -183,6 +190,88 @@ async fn new_base_does_not_hide_that_the_destination_was_emptied() {
             cluster.post(cause, json!({})).await;
             next_base(cluster, &before["last_snapshot_url"]).await;
             assert_eq!(status().await["archive_gaps"], gaps, "{cause}");
+        }
+    })
+    .await;
+}
+
+/// Makes a change, and returns the file of the segment that has it.
+async fn next_segment(cluster: &TestCluster, folder: &Path) -> PathBuf {
+    let barrier = cluster.node.0.barrier();
+    let before = barrier.begin_local().unwrap().index();
+    cluster.post("cubbyhole/a", json!({ "k": before })).await;
+    let index = barrier.begin_local().unwrap().index();
+    let has_change = |path: &PathBuf| {
+        let name = SegmentName::parse(path.to_str().unwrap());
+        name.is_some_and(|name| name.after < index && index <= name.upto)
+    };
+    let (deadline, mut pace) = (Instant::now() + 10 * SECOND, interval(SECOND));
+    loop {
+        assert!(pace.tick().await < deadline, "no segment was written");
+        let mut paths = folder.read_dir().unwrap().map(|one| one.unwrap().path());
+        if let Some(path) = paths.find(has_change) {
+            return path;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_base_does_not_hide_a_lost_segment() {
+    with_backup(async |cluster, folder| {
+        let status = || cluster.node.data(&cluster.root, STATUS);
+        let mut gaps = 0;
+        for cause in ["sys/storage/raft/snapshot-auto/run/main", "sys/rotate"] {
+            for lost in [None, Some(0), Some(1), Some(2), None] {
+                let (before, mut segments) = (status().await, Vec::new());
+                for _ in 0..3 {
+                    segments.push(next_segment(cluster, folder).await);
+                }
+                if let Some(at) = lost {
+                    fs::remove_file(&segments[at]).unwrap();
+                    gaps += 1;
+                }
+                cluster.post(cause, json!({})).await;
+                next_base(cluster, &before["last_snapshot_url"]).await;
+                assert_eq!(status().await["archive_gaps"], gaps, "{cause} {lost:?}");
+            }
+        }
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_leader_counts_a_segment_that_its_predecessor_wrote_and_is_lost() {
+    let leads = AtomicBool::new(true);
+    with_backup_while(&leads, async |cluster, leader, folder| {
+        let status = || cluster.node.data(&cluster.root, STATUS);
+        let has_archiver = async || {
+            let metrics = leader.data(&cluster.root, "sys/metrics").await;
+            metrics["text"]
+                .as_str()
+                .unwrap()
+                .contains("backup_lag_seconds{")
+        };
+        let mut gaps = 0;
+        for cause in ["sys/storage/raft/snapshot-auto/run/main", "sys/rotate"] {
+            for is_lost in [false, true] {
+                let before = status().await;
+                let segment = next_segment(cluster, folder).await;
+                next_segment(cluster, folder).await;
+                assert!(has_archiver().await);
+                leads.store(false, Relaxed);
+                let (deadline, mut pace) = (Instant::now() + 10 * SECOND, interval(SECOND));
+                while has_archiver().await {
+                    assert!(pace.tick().await < deadline, "the former leader goes on");
+                }
+                if is_lost {
+                    fs::remove_file(segment).unwrap();
+                    gaps += 1;
+                }
+                cluster.post(cause, json!({})).await;
+                leads.store(true, Relaxed);
+                next_base(cluster, &before["last_snapshot_url"]).await;
+                assert_eq!(status().await["archive_gaps"], gaps, "{cause}");
+            }
         }
     })
     .await;
