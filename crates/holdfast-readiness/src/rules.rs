@@ -496,8 +496,22 @@ fn schedule(facts: &Facts, checked: &mut Checked, one: &ScheduleFacts) -> Fact<(
         },
     };
     let fix = schedule_fix(name, error);
-    checked.add(Weight::Serious, what, "newer data cannot be restored", fix);
+    checked.add(Weight::Serious, what, schedule_risk(one), fix);
     Ok(())
+}
+
+/// Segments go on without a new base.
+fn schedule_risk(one: &ScheduleFacts) -> &'static str {
+    match one.probe.as_ref().map(|probe| &probe.archive) {
+        Ok(Some(ArchiveProbe::Found { lag_ms, .. }))
+            if *lag_ms <= ARCHIVE_LAG_MS
+                && !is_schedule_paused(&one.status.last_snapshot_error)
+                && one.status.last_snapshot_predates_rekey != Some(true) =>
+        {
+            "the continuous backup is current, but depends on an older base, and cannot continue after a key rotation"
+        }
+        _ => "newer data cannot be restored",
+    }
 }
 
 /// Whether a schedule's `last_snapshot_error` is a pause. Only its start tells, because a failure quotes the destination.
@@ -582,6 +596,37 @@ fn schedules(facts: &Facts, checked: &mut Checked) -> Fact<()> {
 
 #[cfg(test)]
 mod tests {
+    use super::ScheduleFacts;
+    use crate::facts::parse;
+    use serde_json::json;
+
+    #[test]
+    fn failed_base_loses_no_data_while_the_segments_are_current() {
+        let found = |lag_ms| json!({ "time": "", "index": 1, "lag_ms": lag_ms });
+        for (archive, error, predates_rekey, is_current) in [
+            (found(0), "no space", false, true),
+            (found(10_001), "no space", false, false),
+            (found(0), "no space", true, false),
+            (found(0), "paused, because of a restore", false, false),
+            (json!({ "error": "missing" }), "no space", false, false),
+            (json!(null), "no space", false, false),
+        ] {
+            let status = json!({
+                "last_snapshot_error": error,
+                "last_retention_warning": "",
+                "last_snapshot_predates_rekey": predates_rekey,
+            });
+            let config = json!({ "interval": 60, "storage_type": "local" });
+            let risk = super::schedule_risk(&ScheduleFacts {
+                name: "a".to_owned(),
+                config: parse("", &config).unwrap(),
+                status: parse("", &status).unwrap(),
+                probe: parse("", &json!({ "error": "", "archive": archive })),
+            });
+            assert_eq!(risk.contains("is current"), is_current, "{archive} {error}");
+        }
+    }
+
     #[test]
     fn fix_of_a_schedule_is_that_of_its_pause() {
         for (error, fix) in [
