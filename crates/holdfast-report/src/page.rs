@@ -49,7 +49,7 @@ impl RunPage<'_> {
                 "Caught up is measured from healing until the affected nodes had applied everything committed by then."
             }
             None => {
-                "Detected, elected and next write are measured from the start of the fault, or from the last write that the affected leader still accepted. If the leader was lost, the next write is the first one accepted by a later leader. Caught up is measured from healing until the affected nodes had applied everything committed by then. Because of sampling, times can be too long by one interval, but never too short."
+                "Detected, elected and next write are measured from the start of the fault, or from the last write that the affected leader still accepted. If the leader was lost, the next write is the first one accepted by a later leader. If the old leader returned without an election, elected is when it was followed again, and the next write is the first after that. Caught up is measured from healing until the affected nodes had applied everything committed by then. Because of sampling, times can be too long by one interval, but never too short."
             }
         }
     }

@@ -26,9 +26,10 @@ pub struct FaultTimes {
     pub led_on_ns: u64,
     /// Until a node other than the leader campaigns or knows no leader.
     pub detected_ns: Option<u64>,
-    /// Until a node leads in a later term.
+    /// Until a node leads in a later term, or else until a node that noticed the loss follows the old leader again.
     pub elected_ns: Option<u64>,
-    /// Until the first acknowledged write. If the leader was lost, the write must be accepted by a later leader.
+    /// Until the first acknowledged write. If the leader was lost, the write must be accepted by a later leader, or
+    /// acknowledged after the old one returned.
     pub first_ack_ns: Option<u64>,
     /// From healing until all affected nodes have applied what was committed at healing.
     pub caught_up_ns: Option<u64>,
@@ -114,6 +115,15 @@ pub(super) fn times(history: &History) -> Vec<FaultTimes> {
     history.faults.iter().enumerate().map(times).collect()
 }
 
+/// The times at which a loss of the leader began and ended.
+#[derive(Default)]
+struct LeaderLoss {
+    detected: Option<u64>,
+    elected: Option<u64>,
+    /// When the old leader was followed again, if no other was elected.
+    resumed: Option<u64>,
+}
+
 struct View<'a> {
     /// Number of sampled nodes.
     nodes: usize,
@@ -132,9 +142,13 @@ impl View<'_> {
         let leading = self.split(from_ns).0.iter().filter(|one| leads(one));
         let leader = leading.map(|one| (one.term, one.node)).max();
         let leader = leader.filter(|_| fault.hit_leader);
-        let (detected, elected) = leader.map_or((None, None), |leader| {
-            self.detected_and_elected(fault, leader, end_ns)
-        });
+        let LeaderLoss {
+            detected,
+            elected,
+            resumed,
+        } = leader
+            .map(|leader| self.leader_loss(fault, leader, end_ns))
+            .unwrap_or_default();
         let lost_term = leader.zip(detected).map(|((term, _), _)| term);
 
         let done_before = |(at_ns, _): &(u64, &Operation)| *at_ns <= from_ns;
@@ -142,6 +156,7 @@ impl View<'_> {
         let after = || self.acknowledged.iter().skip(place);
         let mut counting = after().filter(|(at_ns, write)| match lost_term {
             None => write.invoked_ns >= from_ns,
+            Some(_) if resumed.is_some() => Some(*at_ns) >= resumed,
             // If the logs do not show the term of a write, its time decides.
             Some(lost) => match self.term_of(write) {
                 Some(term) => term > lost,
@@ -151,7 +166,8 @@ impl View<'_> {
         let first_ack = counting.next().map(|(at_ns, _)| *at_ns);
         // When the last write that the old leader accepted was sent. The time of acknowledgement does not count, because a
         // later leader may acknowledge an earlier leader's write.
-        let old = after().take_while(|(at_ns, _)| Some(*at_ns) <= first_ack);
+        let old_until = resumed.map_or(first_ack, |_| detected);
+        let old = after().take_while(|(at_ns, _)| Some(*at_ns) <= old_until);
         let old = old.filter(|(_, write)| lost_term.is_some() && self.term_of(write) == lost_term);
         let led_until_ns = old.fold(from_ns, |last, (_, write)| last.max(write.invoked_ns));
         let since = |at_ns: u64| at_ns.saturating_sub(led_until_ns);
@@ -159,30 +175,28 @@ impl View<'_> {
             leader_lost: detected.is_some(),
             led_on_ns: led_until_ns - from_ns,
             detected_ns: detected.map(since),
-            elected_ns: elected.map(since),
+            elected_ns: elected.or(resumed).map(since),
             first_ack_ns: first_ack.map(since),
             ..FaultTimes::default()
         }
     }
 
-    /// When the loss of the leader was detected, and when a later one was elected.
-    fn detected_and_elected(
-        &self,
-        fault: &Fault,
-        (term, leader): (u64, u64),
-        end_ns: u64,
-    ) -> (Option<u64>, Option<u64>) {
+    fn leader_loss(&self, fault: &Fault, (term, leader): (u64, u64), end_ns: u64) -> LeaderLoss {
         let (before, after) = self.split(fault.from_ns);
         let knows = |one: &NodeSample| (one.node, one.leader.is_some());
         let mut knew_leader: BTreeMap<u64, bool> = before.iter().map(knows).collect();
-        let mut detected = None;
+        let (mut detected, mut resumed, mut noticed) = (None, None, BTreeSet::new());
         for sample in after.iter().take_while(|sample| sample.at_ns <= end_ns) {
             if matches!(sample.state, NodeState::Down | NodeState::Quarantined) {
                 continue;
             }
             let now = Some(sample.at_ns);
             if sample.term > term && (leads(sample) || sample.leader.is_some()) {
-                return (detected.or(now), now);
+                return LeaderLoss {
+                    detected: detected.or(now),
+                    elected: now,
+                    resumed: None,
+                };
             }
             let healed = fault.until_ns.is_some_and(|until| sample.at_ns >= until);
             if healed && leads(sample) && detected.is_none() {
@@ -194,12 +208,19 @@ impl View<'_> {
                 && knew_leader.get(&sample.node) == Some(&true);
             if sample.node != leader && (lost_sight || sample.state == NodeState::Candidate) {
                 detected = detected.or(now);
+                noticed.insert(sample.node);
+            } else if sample.leader == Some(leader) && noticed.contains(&sample.node) {
+                resumed = resumed.or(now);
             }
             if sample.leader.is_some() {
                 knew_leader.insert(sample.node, true);
             }
         }
-        (detected, None)
+        LeaderLoss {
+            detected,
+            elected: None,
+            resumed,
+        }
     }
 
     fn caught_up_ns(&self, fault: &Fault) -> Option<u64> {

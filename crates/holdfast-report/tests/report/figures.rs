@@ -144,6 +144,50 @@ fn leader_is_lost_only_if_another_node_notices() {
 }
 
 #[test]
+fn loss_ends_if_the_old_leader_is_followed_again_in_its_term() {
+    let mut history = leader_kill();
+    let samples = [
+        (1, 900, Leader, 1),
+        (2, 900, Follower, 1),
+        (2, 1400, Candidate, 1),
+        (3, 1500, Follower, 1),
+        (1, 2050, Leader, 1),
+        (2, 2100, Follower, 1),
+    ];
+    history.samples = samples.map(sample).to_vec();
+    history.operations = vec![
+        put(1002, 1003, 50),
+        put(2060, 2070, 51),
+        put(2110, 2120, 52),
+    ];
+    let record = |index| LogRecord {
+        index,
+        term: 1,
+        leader: 1,
+        hash: String::new(),
+        payload: Payload::Blank,
+    };
+    history.logs = vec![NodeLog {
+        node: 1,
+        purged: 0,
+        committed: 60,
+        records: (50..=52).map(record).collect(),
+    }];
+    assert_eq!(
+        times(&history),
+        [Some(2), Some(398), Some(1098), Some(1118)]
+    );
+
+    // An election that follows is the end of the loss.
+    history.samples.push(sample((2, 2500, Leader, 2)));
+    assert_eq!(times(&history)[2..], [Some(1500), None]);
+
+    // Node 3 has never lost sight of the leader, so it shows nothing.
+    history.samples.truncate(5);
+    assert_eq!(times(&history)[2..], [None, None]);
+}
+
+#[test]
 fn later_loss_is_not_attributed_to_an_earlier_fault() {
     let lost = |history: &History| -> Vec<bool> {
         let faults = figures(history.clone()).faults;
