@@ -2,7 +2,7 @@
 
 use crate::cmd::suggestion;
 use crate::failure::{Failure, TEMPORARY, is_outcome_unknown, lacks_leader};
-use crate::output::quoted;
+use crate::output::{one_line, quoted};
 use crate::session::Session;
 use holdfast_client::Request;
 use holdfast_readiness::majority;
@@ -113,10 +113,22 @@ async fn why_denied(session: &Session) -> String {
     match session.has_valid_token().await {
         Some(false) => session.why_logged_out().await,
         Some(true) if is_root(session).await => {
-            "Nothing is enabled at this path: `holdfast secrets enable` adds a secrets engine.".to_owned()
+            "Nothing is enabled at this path: `holdfast secrets enable` adds a secrets engine."
+                .to_owned()
         }
         // The server does not say which of these it is.
-        Some(true) => "There is no such path, or your policies do not allow this: `holdfast whoami` shows what they allow.".to_owned(),
+        Some(true) => {
+            let causes = match session.full_path("").trim_end_matches('/') {
+                "" => "There is no such path".to_owned(),
+                name => format!(
+                    "The namespace {} does not exist, there is no such path in it",
+                    one_line(name)
+                ),
+            };
+            format!(
+                "{causes}, or your policies do not allow this: `holdfast whoami` shows what they allow."
+            )
+        }
         None => String::new(),
     }
 }

@@ -19,6 +19,8 @@ use std::time::Duration;
 use zeroize::Zeroizing;
 
 const DEFAULT_ADDR: &str = "https://127.0.0.1:8200";
+const CA_SOURCES: &str = "Check --ca-cert and --ca-path, and the variables HOLDFAST_CACERT and HOLDFAST_CAPATH, or those with VAULT_.";
+const CLIENT_SOURCES: &str = "Check --client-cert and --client-key, and the variables HOLDFAST_CLIENT_CERT and HOLDFAST_CLIENT_KEY, or those with VAULT_.";
 
 /// Client and output of one command.
 pub(crate) struct Session {
@@ -100,6 +102,11 @@ impl Session {
             _ if name.starts_with("VAULT_") || name.starts_with("BAO_") => None,
             _ => std::env::var(name).ok(),
         })
+    }
+
+    /// For a command that needs no cluster. It ignores the environment, which after a disaster names files that are lost.
+    pub(crate) fn open_offline(global: Global) -> Result<Self, Failure> {
+        Self::open_with(global, &|_| None)
     }
 
     fn open_with(global: Global, env: &dyn Fn(&str) -> Option<String>) -> Result<Self, Failure> {
@@ -508,10 +515,14 @@ impl Settings {
         if uses_device {
             (certificate, key) = (own.certificate, own.key);
         }
+        let ca_hint = if ca_file.is_some() { CA_SOURCES } else { "" };
         let ca_file = ca_file.or(own.authority);
-        let ca_pem = ca_file.as_deref().map(input::authorities).transpose()?;
+        let ca_pem = ca_file.as_deref().map(input::authorities).transpose();
+        let ca_pem = ca_pem.map_err(|failure| failure.with_hint(ca_hint))?;
         let client_files = certificate.iter().chain(&key).cloned().collect();
-        let client_pem = certificate.map(|path| client_pem(path, key)).transpose()?;
+        let client_pem = certificate.map(|path| client_pem(path, key)).transpose();
+        let client_hint = if uses_device { "" } else { CLIENT_SOURCES };
+        let client_pem = client_pem.map_err(|failure| failure.with_hint(client_hint))?;
         Ok(Self {
             addresses,
             token,

@@ -63,6 +63,11 @@ async fn refused_command_names_one_cause() {
         &["kv", "get", "secret/app/nope"],
         "no secret at secret/app/nope",
     );
+    write(&root, "secret/data/app/db", json!({ "data": { "a": 1 } })).await;
+    let version = ["kv", "get", "--version", "7", "secret/app/db"];
+    missing(&version, "secret/app/db has no version 7");
+    let mistyped = ["kv", "get", "--namespace", "tema", "secret/app/db"];
+    missing(&mistyped, "namespace tema does not exist");
     missing(&["kv", "get", "nowhere/app"], "holdfast secrets enable");
     let user = ["write", "auth/userpass/users/a", "password=b"];
     missing(&user, "holdfast auth enable userpass");
@@ -74,6 +79,44 @@ async fn refused_command_names_one_cause() {
     missing(&pod, "The login was refused");
     let login = errors(&run(&cluster, "", &["login", token]));
     assert!(login.contains("does not accept this token"), "{login}");
+}
+
+#[tokio::test]
+async fn offline_commands_need_no_files_of_a_lost_cluster() {
+    let cluster = Cluster::ready(1).await;
+    let folder = cluster.dir().join("saved");
+    std::fs::create_dir(&folder).expect("a folder");
+    let (folder, token) = (folder.to_str().expect("a path"), &cluster.keys.root_token);
+    let file = format!("{folder}/a.snap");
+    shown(&run(
+        &cluster,
+        token,
+        &["operator", "snapshot", "save", &file],
+    ));
+    for name in ["CACERT", "CAPATH", "CLIENT_CERT"] {
+        let operator = |line: &str| {
+            let mut command = Command::new(binary());
+            command.arg("operator").args(line.split(' ')).env_clear();
+            command.env("HOLDFAST_ADDR", &cluster.nodes[0].api);
+            command.env(format!("HOLDFAST_{name}"), format!("{folder}/lost.pem"));
+            command.output().expect("the program must start")
+        };
+        for (line, text) in [
+            (format!("snapshot list {folder}"), "a.snap"),
+            (format!("snapshot verify {file} --json"), "records"),
+            (format!("raft snapshot inspect {file} --json"), "records"),
+            ("generate-root --decode AwMD --otp bbb".to_owned(), "aaa"),
+        ] {
+            assert!(shown(&operator(&line)).contains(text), "{line}");
+        }
+        for line in [
+            "snapshot list",
+            &format!("snapshot inspect {file} --contents"),
+        ] {
+            let text = errors(&operator(line));
+            assert!(text.contains("lost.pem") && text.contains(name), "{text}");
+        }
+    }
 }
 
 #[tokio::test]

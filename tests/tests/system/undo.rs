@@ -473,6 +473,7 @@ async fn skipped_versions_are_not_reported_as_changed() {
             "no versions [9]",
             "[2, 9]",
         ),
+        ("delete --versions 1 app/db", 0, "destroyed", "Deleted"),
         (
             "undelete --versions 1 app/other",
             2,

@@ -237,6 +237,11 @@ fn dispatch(cli: Cli, server: ServerCommands, hardening: &Hardening) -> Result<E
                 Box::pin(c.run(s)).await
             }),
         },
+        Command::Operator(c) if c.is_offline() => {
+            run_in(Session::open_offline(global)?, false, async |s| {
+                c.run(s).await
+            })
+        }
         Command::Status => run_in(Session::open(global)?, false, status::run),
         Command::Login(c) => run_in(Session::open(global)?, false, async |s| c.run(s).await),
         Command::Logout(c) => run_in(Session::open(global)?, false, async |s| c.run(s).await),

@@ -44,17 +44,17 @@ impl Get {
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let location = self.path.locate(session).await?;
         let mut request = Request::get(&location.route("data"));
+        let mut missing = format!("no secret at {}", location.shown());
         if let Some(version) = self.version.filter(|version| *version > 0) {
             location.require_versions()?;
             request = request.query("version", version.to_string());
+            missing = format!("{} has no version {version}", location.shown());
         }
         let response = session
             .read(request)
             .await
             .map_err(|failure| explain_deleted(failure, &location, &session.namespace_flag()))
-            .map_err(|failure| {
-                name_missing(failure, &format!("no secret at {}", location.shown()))
-            })?;
+            .map_err(|failure| name_missing(failure, &missing))?;
         if response.is_wrapped() {
             return paths::print_response(session, &response, self.field.as_deref());
         }

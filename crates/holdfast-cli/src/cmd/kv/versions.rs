@@ -39,20 +39,25 @@ impl Versions {
         let request = Request::post(&location.route(kind), json!({ "versions": versions }));
         session.call(request).await?;
         let (shown, is_undelete) = (location.shown(), change == VersionChange::Undelete);
+        let skips_destroyed = change != VersionChange::Destroy;
         let confirm = |text: &str| match change {
             VersionChange::Delete => confirm_delete(session, text, &location.route("data")),
             _ => confirm_write(session, text, &location.route(kind)),
         };
         // As in Vault, the server's answer does not say which versions it has skipped.
         let Some(stored) = stored_versions(session, &location).await else {
-            let unless = if is_undelete { " or are destroyed" } else { "" };
+            let unless = if skips_destroyed {
+                " or are destroyed"
+            } else {
+                ""
+            };
             return confirm(&format!(
                 "{done} versions {versions:?} of {shown}, unless they do not exist{unless}"
             ));
         };
         let (changed, skipped): (Vec<u64>, Vec<u64>) = versions.iter().partition(|number| {
             let version = stored.get(&number.to_string());
-            version.is_some_and(|version| !(is_undelete && version["destroyed"] == true))
+            version.is_some_and(|version| !(skips_destroyed && version["destroyed"] == true))
         });
         if !changed.is_empty() {
             confirm(&format!("{done} versions {changed:?} of {shown}"))?;
@@ -67,8 +72,13 @@ impl Versions {
             return Err(Failure::new(EXIT_REFUSED, text).with_hint(&hint));
         }
         // Deleting what is gone is no error, so that a script can run twice.
+        let or = if skips_destroyed {
+            ", or they are destroyed"
+        } else {
+            ""
+        };
         print_stderr(&format!(
-            "warning: {shown} has no versions {skipped:?}. {hint}"
+            "warning: {shown} has no versions {skipped:?}{or}. {hint}"
         ));
         Ok(())
     }

@@ -74,6 +74,10 @@ pub(crate) const COLLECT: &str = "A root token is ready. Its key holder collects
 const ATTEMPT: &str = "sys/generate-root/attempt";
 
 impl GenerateRoot {
+    pub(super) const fn is_offline(&self) -> bool {
+        self.decode.is_some()
+    }
+
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         let holder = self.pgp_key.as_deref().map(Holder::read).transpose()?;
         let (key, recipient) = holder

@@ -65,6 +65,17 @@ pub(crate) struct StepDown {
 }
 
 impl Operator {
+    /// Whether it sends no request to a cluster.
+    pub(crate) const fn is_offline(&self) -> bool {
+        match self {
+            Self::Snapshot(command) | Self::Raft(raft::Raft::Snapshot(command)) => {
+                command.is_offline()
+            }
+            Self::GenerateRoot(generate) => generate.is_offline(),
+            _ => false,
+        }
+    }
+
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Init(init) => init.run(session).await,

@@ -21,7 +21,7 @@ use std::collections::BTreeSet;
 #[derive(Args)]
 pub(crate) struct List {
     /// s3://BUCKET/PREFIX, or a directory. Defaults to the buckets of the cluster's schedules.
-    location: Option<String>,
+    pub(super) location: Option<String>,
     #[command(flatten)]
     storage: Storage,
 }

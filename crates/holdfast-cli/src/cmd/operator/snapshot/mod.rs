@@ -203,6 +203,15 @@ impl EndSecretIds {
 }
 
 impl SnapshotCommand {
+    pub(super) const fn is_offline(&self) -> bool {
+        match self {
+            Self::List(list) => list.location.is_some(),
+            Self::Inspect(inspect) => !inspect.contents,
+            Self::Verify(_) => true,
+            Self::Save(_) | Self::Restore(_) | Self::Schedule(_) | Self::EndSecretIds(_) => false,
+        }
+    }
+
     pub(super) async fn run(self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Save(save) => save.save(session).await,
