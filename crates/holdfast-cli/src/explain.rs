@@ -111,32 +111,22 @@ fn without_mount(path: &str, flag: &str) -> String {
 
 async fn why_denied(session: &Session) -> String {
     match session.has_valid_token().await {
-        Some(false) => session.why_logged_out().await,
-        Some(true) if is_root(session).await => {
-            "Nothing is enabled at this path: `holdfast secrets enable` adds a secrets engine."
-                .to_owned()
-        }
-        // The server does not say which of these it is.
-        Some(true) => {
-            let causes = match session.full_path("").trim_end_matches('/') {
-                "" => "There is no such path".to_owned(),
-                name => format!(
-                    "The namespace {} does not exist, there is no such path in it",
-                    one_line(name)
-                ),
-            };
-            format!(
-                "{causes}, or your policies do not allow this: `holdfast whoami` shows what they allow."
-            )
-        }
-        None => String::new(),
+        Some(true) => {}
+        Some(false) => return session.why_logged_out().await,
+        None => return String::new(),
     }
-}
-
-async fn is_root(session: &Session) -> bool {
     let rights = Request::get("sys/internal/ui/resultant-acl");
-    let rights = session.client.call(rights).await.ok();
-    rights.is_some_and(|rights| rights.data().is_some_and(|data| data["root"] == true))
+    let namespace = one_line(session.full_path("").trim_end_matches('/'));
+    // The server does not say which of the causes it is.
+    match session.client.call(rights).await {
+        Ok(rights) if rights.data().is_some_and(|data| data["root"] == true) => {
+            "Nothing is enabled at this path: `holdfast secrets enable` adds a secrets engine.".to_owned()
+        }
+        Err(_) if !namespace.is_empty() => format!(
+            "Check the namespace {namespace}: either it does not exist, or your policies do not allow this in it."
+        ),
+        _ => "There is no such path, or your policies do not allow this: `holdfast whoami` shows what they allow.".to_owned(),
+    }
 }
 
 /// `None` if a majority answers, or the token may not see the members.

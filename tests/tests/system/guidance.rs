@@ -65,9 +65,11 @@ async fn refused_command_names_one_cause() {
     );
     write(&root, "secret/data/app/db", json!({ "data": { "a": 1 } })).await;
     let version = ["kv", "get", "--version", "7", "secret/app/db"];
-    missing(&version, "secret/app/db has no version 7");
+    missing(&version, "secret/app/db, or it has no version 7");
     let mistyped = ["kv", "get", "--namespace", "tema", "secret/app/db"];
-    missing(&mistyped, "namespace tema does not exist");
+    missing(&mistyped, "Check the namespace tema");
+    write(&root, "sys/namespaces/tema", json!({})).await;
+    missing(&mistyped, "holdfast secrets enable");
     missing(&["kv", "get", "nowhere/app"], "holdfast secrets enable");
     let user = ["write", "auth/userpass/users/a", "password=b"];
     missing(&user, "holdfast auth enable userpass");

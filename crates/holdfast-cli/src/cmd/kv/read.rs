@@ -48,7 +48,7 @@ impl Get {
         if let Some(version) = self.version.filter(|version| *version > 0) {
             location.require_versions()?;
             request = request.query("version", version.to_string());
-            missing = format!("{} has no version {version}", location.shown());
+            missing = format!("{missing}, or it has no version {version}");
         }
         let response = session
             .read(request)
