@@ -150,11 +150,25 @@ mod tests {
     fn protected_pages_are_unevictable() {
         const FRAME_BITS: u64 = (1 << 55) - 1;
         const KPF_UNEVICTABLE: u64 = 1 << 18;
+        // New pages wait in a batch of the processor, and get the flag only when that processor empties it.
+        // SAFETY: an all-zero set is valid, and the call changes only where this thread runs.
+        let pinned = unsafe {
+            let mut only: libc::cpu_set_t = std::mem::zeroed();
+            libc::CPU_SET(usize::try_from(libc::sched_getcpu()).unwrap(), &mut only);
+            libc::sched_setaffinity(0, size_of_val(&only), &raw const only)
+        };
+        assert_eq!(pinned, 0);
         let run = map_run().expect("memory is available");
         let address = run.start.as_ptr();
         // SAFETY: `sysconf` only returns a number.
         let page_bytes = u64::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).unwrap();
-        // This moves the pages from the processor's batch to their lists, and swaps out what it can.
+        // Advice empties the batch, but is refused for locked pages. So it is given for a page of the stack.
+        let stack = (&raw const pinned).cast_mut();
+        let stack = stack.map_addr(|at| at - at % usize::try_from(page_bytes).unwrap());
+        // SAFETY: the page is mapped, and the advice does not change its contents.
+        let advised = unsafe { libc::madvise(stack.cast(), 1, libc::MADV_COLD) };
+        assert_eq!(advised, 0);
+        // This swaps out what it can.
         // SAFETY: the run is mapped, and the advice does not change its contents.
         unsafe { libc::madvise(address.cast(), RUN_BYTES, libc::MADV_PAGEOUT) };
         let mapping = entry("/proc/self/pagemap", address.addr() as u64 / page_bytes);
