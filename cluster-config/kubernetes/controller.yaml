@@ -188,7 +188,7 @@ spec:
                     app.kubernetes.io/name: holdfast-controller
       containers:
         - name: controller
-          image: "holdfast:0.4.1-dev"
+          image: "holdfast:0.5.0-dev"
           imagePullPolicy: IfNotPresent
           resources:
             limits:

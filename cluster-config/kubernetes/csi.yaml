@@ -61,7 +61,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: provider
-          image: "holdfast:0.4.1-dev"
+          image: "holdfast:0.5.0-dev"
           imagePullPolicy: IfNotPresent
           resources:
             limits:

@@ -119,7 +119,7 @@ spec:
               app.kubernetes.io/name: holdfast
       containers:
         - name: holdfast
-          image: "holdfast:0.4.1-dev"
+          image: "holdfast:0.5.0-dev"
           imagePullPolicy: IfNotPresent
           resources:
             limits:

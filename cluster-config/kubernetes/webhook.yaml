@@ -121,7 +121,7 @@ spec:
                     app.kubernetes.io/name: holdfast-webhook
       containers:
         - name: webhook
-          image: "holdfast:0.4.1-dev"
+          image: "holdfast:0.5.0-dev"
           imagePullPolicy: IfNotPresent
           resources:
             limits:
@@ -143,7 +143,7 @@ spec:
             - kubernetes
             - webhook
             - --name=holdfast-webhook
-            - "--image=holdfast:0.4.1-dev"
+            - "--image=holdfast:0.5.0-dev"
             - "--auth-path=kubernetes"
           ports:
             - name: https

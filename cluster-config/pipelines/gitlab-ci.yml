@@ -4,7 +4,7 @@ deploy:
   stage: deploy
   environment: production
   image:
-    name: holdfast:0.4.1-dev # built by `cargo xtask dist`
+    name: holdfast:0.5.0-dev # built by `cargo xtask dist`
     entrypoint: [""]
   id_tokens:
     HOLDFAST_ID_TOKEN:

@@ -1,4 +1,4 @@
-//! Upgrades a cluster of the previous release node by node, while clients write. `xtask/install.sh` names that release.
+//! Upgrades a cluster of the previous release node by node, while clients write. `xtask/last-release` names that release.
 
 use crate::database_servers::DatabaseServer;
 use crate::everything;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 
 /// The newest format of the previous release.
-const RELEASE_FORMAT: u32 = 12;
+const RELEASE_FORMAT: u32 = 18;
 /// The writers' period while a node is replaced, and at other times, when they would only slow down the test.
 const BUSY_PERIOD: Duration = Duration::from_millis(50);
 const CALM_PERIOD: Duration = Duration::from_millis(500);
@@ -177,21 +177,15 @@ async fn upgrade_under_load(stored: Stored, timing: &str) {
     writers[last - 1].makes_progress().await;
 
     let root = cluster.root(first);
-    let switch = || {
-        root.post(
-            "sys/cluster/settings",
-            json!({ "vault_create_update": true }),
-        )
-    };
-    assert!(switch().await.text.contains("upgrade"));
+    let status = async || root.get("sys/ha-status").await.expect(200).body;
+    assert_eq!(status().await["answered_by"]["data_format"], RELEASE_FORMAT);
     upgrade(&mut cluster, last, &writers).await;
-    let status = async || root.get("sys/migration").await.body["data"]["create_update"].take();
-    eventually("the new format", async || {
-        status().await["can_switch"] == true
+    eventually("the newest format", async || {
+        let status = status().await;
+        let mut nodes = status["nodes"].as_array().expect("nodes").iter();
+        nodes.all(|node| node["newest_data_format"] == status["answered_by"]["data_format"])
     })
     .await;
-    assert_eq!(status().await["as_vault"], false);
-    switch().await.expect(200);
     writers[0].makes_progress().await;
     stop.store(true, Ordering::Relaxed);
     assert_written_once(&cluster, writers).await;

@@ -1,5 +1,6 @@
 //! Tests of `sys/cluster/settings`.
 
+use crate::engines::pki_vault::set_format;
 use crate::fixture::{TestCluster, expect_denied, expect_refusal};
 use crate::sys::members::cluster;
 use crate::sys::snapshots::Saved;
@@ -70,6 +71,23 @@ async fn restore_ignores_the_snapshots_settings_and_keeps_the_latest_copy() {
     };
     let kept = follow(&later).await.settings;
     assert_eq!(kept.proxy_protocol_authorized_addrs, ["10.0.0.3/32"]);
+}
+
+#[tokio::test]
+async fn create_update_switch_is_refused_until_all_nodes_are_upgraded() {
+    let cluster = TestCluster::open().await;
+    let switch = |on| json!({ "vault_create_update": on });
+    let status = async || cluster.data("sys/migration").await["create_update"].take();
+    cluster.post(PATH, switch(false)).await;
+    set_format(&cluster, 12).await;
+    assert_eq!(status().await["can_switch"], false);
+    let refusal = expect_refusal(cluster.write(PATH, switch(true)).await);
+    assert!(refusal.to_string().contains("upgrade"), "{refusal}");
+    set_format(&cluster, 13).await;
+    assert_eq!(status().await["can_switch"], true);
+    assert_eq!(status().await["as_vault"], false);
+    cluster.post(PATH, switch(true)).await;
+    assert_eq!(status().await["as_vault"], true);
 }
 
 #[tokio::test(flavor = "multi_thread")]
