@@ -19,16 +19,23 @@ use anyhow::{Context, Result};
 
 use crate::sources;
 
-/// Records the hash in the names of each crate's files, so that they can be deleted later. Other shells than bash drop
-/// variables such as `CARGO_BIN_EXE_holdfast-cli` from the environment.
+/// Records the hash in the names of each crate's files, so that they can be deleted later. A crate is compiled
+/// incrementally only from its second time: that costs a fifth more, and most crates of a clone are compiled once.
+/// Other shells than bash drop variables such as `CARGO_BIN_EXE_holdfast-cli` from the environment.
 const WRAPPER: &str = r#"#!/usr/bin/env bash
-home=${0%/*}
+home=${0%/*} arguments=() is_known=
 for argument; do
   case $argument in
-  extra-filename=*) echo "${argument#*=-}" >>"$home/units" ;;
-  incremental=*) set -- "$@" -C "incremental=$home/incremental" ;;
+  extra-filename=*)
+    if grep -qsxF "${argument#*=-}" "$home/units"; then is_known=1; else echo "${argument#*=-}" >>"$home/units"; fi
+    ;;
+  incremental=*)
+    if [ -n "$is_known" ]; then argument=incremental=$home/incremental; else unset 'arguments[-1]' && continue; fi
+    ;;
   esac
+  arguments+=("$argument")
 done
+set -- "${arguments[@]}"
 "#;
 /// The name of each wrapper and its last line. `cargo clippy` would use one wrapper for all checkouts.
 const COMPILERS: [(&str, &str); 3] = [
@@ -310,6 +317,21 @@ mod tests {
         let places = machine.open("a");
         build(&places);
         assert_built_from(&places, "second archive");
+    }
+
+    #[test]
+    fn crate_is_compiled_incrementally_from_its_second_time() {
+        let machine = Machine::new();
+        for (text, is_incremental) in [("first text", false), ("second text", true)] {
+            machine.clone_with("a", text, "");
+            let places = machine.open("a");
+            let mut cargo = cargo::plain(&places);
+            cargo.env("CARGO_INCREMENTAL", "1");
+            assert!(run(cargo, "build").0);
+            assert_built_from(&places, text);
+            let results = places.checkout.home.join("incremental");
+            assert_eq!(results.exists(), is_incremental, "{text}");
+        }
     }
 
     #[test]
