@@ -1,44 +1,54 @@
 //! Compiles RocksDB once per toolchain and keeps the archive in the cache; later builds only link it.
 //!
 //! Most of the compile time is headers that all sources share, so the sources are compiled in groups: each group is one
-//! file that includes the others.
+//! file that includes the others. xtask calls the compiler itself, because the crate's build script would first compile
+//! bindgen and LZ4, which the workspace compiles again.
 //!
 //! Invariants: an archive in the cache is complete, because it is moved there by one rename; the name of its directory
 //! contains everything that affects it; of two concurrent commands, one builds and the other waits.
 
 use std::env;
-use std::fmt::Write;
 use std::fs::{self, File};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use serde_json::Value;
 
-use crate::cargo;
 use crate::child::Progress;
 use crate::places::Places;
+use crate::{cargo, checkout};
 
 const SYS_CRATE: &str = "librocksdb-sys";
 const ARCHIVE: &str = "librocksdb.a";
-/// The crate's list of C++ files, relative to its `rocksdb` directory. Its build script compiles what is listed.
+/// The crate's list of C++ files, relative to its `rocksdb` directory.
 const SOURCE_LIST: &str = "rocksdb_lib_sources.txt";
-/// The build script compiles this file from its own copy.
+/// The crate has this file at its top.
 const GENERATED_SOURCE: &str = "util/build_version.cc";
+/// The version of the crate and the features for which its build script uses [`FLAGS`] on Linux.
+const FLAGS_ARE_FOR: &str = "0.19.0+11.8.1-bindgen-runtime+lz4";
+const FLAGS: &str = "-std=c++20 -w -fPIC -ffunction-sections -fdata-sections -include cstdint \
+    -Irocksdb/include -Irocksdb -Ilz4 -DLZ4=1 -DNDEBUG=1 -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION -DOS_LINUX \
+    -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX -DROCKSDB_SCHED_GETCPU_PRESENT -DROCKSDB_AUXV_GETAUXVAL_PRESENT \
+    -DROCKSDB_FALLOCATE_PRESENT -DROCKSDB_RANGESYNC_PRESENT";
+/// Compiles the files in the directory with `$1` processes and the command `$2`, and archives the results.
+const COMPILE: &str = r#"
+    ls *.cc | xargs -P "$1" -I FILE sh -c "$2 -c FILE && echo compiled FILE" && ${AR:-ar} crsD librocksdb.a *.o"#;
 /// The number of files that are compiled instead of RocksDB's 300. It decides what can be inlined, so it is the same on
 /// every machine.
 const GROUPS: usize = 16;
 /// Without optimization, nearly all the time goes into what each group repeats. A group takes 2 GB of memory.
 const UNOPTIMIZED_GROUPS: usize = 2;
-/// Six minutes on two idle cores; a loaded laptop may take several times that.
+/// Only against a hang.
 const LIMIT: Duration = Duration::from_hours(2);
 /// Prints target, kind and version of the C++ compiler: `x86_64-linux-gnu-gcc-12.2.0`.
 const COMPILER: &str = r#"
     cxx=${CXX:-c++}
     case $($cxx --version) in *clang*) kind=clang ;; *) kind=gcc ;; esac
     echo "$($cxx -dumpmachine)-$kind-$($cxx -dumpfullversion -dumpversion)""#;
-/// The archive must depend only on what its directory's name contains.
-const IGNORED_VARIABLES: [&str; 3] = ["CXXFLAGS", "RUSTFLAGS", "CARGO_ENCODED_RUSTFLAGS"];
 
 /// Which archive a build accepts.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -62,9 +72,15 @@ pub(crate) fn ensure(places: &Places, need: Need) -> Result<PathBuf> {
     let version = between(&lock, "name = \"librocksdb-sys\"\nversion = \"", "\"")?;
     let config = read(".cargo/config.toml")?;
     let processor = between(&config, "target-cpu=", "\"")?;
+    ensure!(
+        format!("{version}-{features}") == FLAGS_ARE_FOR,
+        "RocksDB's version or features have changed; compare `FLAGS` in {} with the build script of {SYS_CRATE}, \
+         and set `FLAGS_ARE_FOR` to \"{version}-{features}\"",
+        file!()
+    );
     let compiler = Command::new("sh").args(["-c", COMPILER]).output()?;
     let compiler = String::from_utf8_lossy(&compiler.stdout);
-    let key = format!("{version}-{features}-{}-{processor}", compiler.trim());
+    let key = format!("{FLAGS_ARE_FOR}-{}-{processor}", compiler.trim());
 
     let cache = places.cache.join("rocksdb");
     let mut library = cache.join(&key).join("lib");
@@ -84,58 +100,53 @@ pub(crate) fn ensure(places: &Places, need: Need) -> Result<PathBuf> {
     // The one that held the lock may have built it.
     if !archive.exists() {
         let work = cache.join("build");
-        build(places, &features, need, &work, &archive)?;
-        fs::remove_dir_all(&work).with_context(|| format!("cannot remove {}", work.display()))?;
+        checkout::remove(&work)?;
+        build(places, processor, need, &work)?;
+        let moved = fs::rename(work.join(ARCHIVE), &archive);
+        moved.with_context(|| format!("cannot write {}", archive.display()))?;
+        checkout::remove(&work)?;
     }
     Ok(library)
 }
 
-fn build(places: &Places, features: &str, need: Need, work: &Path, archive: &Path) -> Result<()> {
-    if work.exists() {
-        fs::remove_dir_all(work).with_context(|| format!("cannot remove {}", work.display()))?;
-    }
-    fs::create_dir_all(work)?;
-    let source = work.join("source");
-    let mut copy = Command::new("cp");
-    copy.arg("-r").arg(crate_source(places)?).arg(&source);
-    ensure!(copy.status()?.success(), "cannot copy {SYS_CRATE}");
-    fs::copy(places.root.join("Cargo.lock"), source.join("Cargo.lock"))
-        .context("cannot copy Cargo.lock")?;
-
-    let (level, groups, time) = match need {
+/// Compiles the archive in the new directory `work`.
+fn build(places: &Places, processor: &str, need: Need, work: &Path) -> Result<()> {
+    let (level, groups) = match need {
         // RocksDB's own level; the third would take longer and gain nothing measurable.
-        Need::Optimised => ("2", GROUPS, "6 minutes"),
-        Need::Any => ("0", UNOPTIMIZED_GROUPS, "a minute"),
+        Need::Optimised => ("2", GROUPS),
+        Need::Any => ("0", UNOPTIMIZED_GROUPS),
     };
-    group_sources(&source, groups)?;
-    let target = work.join("target");
-    let mut command = cargo::foreign(places);
-    if need == Need::Any && env::var_os("CXX").is_none() && has_clang() {
-        command.env("CXX", "clang++");
+    let metadata = cargo::metadata(places)?;
+    let source = crate_source(&metadata, SYS_CRATE)?;
+    fs::create_dir_all(work)?;
+    // With links, the paths in RocksDB's messages name no directory of this machine.
+    symlink(source.join("rocksdb"), work.join("rocksdb"))?;
+    let lz4 = crate_source(&metadata, "lz4-sys")?.join("liblz4/lib");
+    symlink(lz4, work.join("lz4"))?;
+    symlink(source.join("build_version.cc"), work.join("version.cc"))?;
+    let list = fs::read_to_string(source.join(SOURCE_LIST));
+    let list = list.context("cannot read RocksDB's source list")?;
+    for (number, text) in group_sources(&list, groups).iter().enumerate() {
+        fs::write(work.join(format!("group_{number:02}.cc")), text)?;
     }
-    for name in IGNORED_VARIABLES {
-        command.env_remove(name);
-    }
-    command
-        .args(["build", "--release", "--no-default-features", "--features"])
-        .arg(features.replace('+', ","))
-        .arg("--manifest-path")
-        .arg(source.join("Cargo.toml"))
-        .arg("--target-dir")
-        .arg(&target)
-        .env("CARGO_BUILD_BUILD_DIR", &target)
-        .env("CARGO_PROFILE_RELEASE_OPT_LEVEL", level)
-        // Debug information would make the archive ten times larger.
-        .env("CARGO_PROFILE_RELEASE_DEBUG", "false");
-    let title = format!("compiling RocksDB, once (about {time} on 2 cores)");
-    Progress::start(places, title).finish("rocksdb", LIMIT, &mut command)?;
 
-    let scripts = fs::read_dir(target.join("release/build"))?.flatten();
-    let built = scripts
-        .map(|script| script.path().join("out").join(ARCHIVE))
-        .find(|built| built.exists())
-        .context("RocksDB was built, but its archive is not found")?;
-    fs::rename(&built, archive).with_context(|| format!("cannot write {}", archive.display()))
+    let compiler = match env::var("CXX") {
+        Ok(chosen) => chosen,
+        Err(_) if need == Need::Any && has_clang() => "clang++".to_owned(),
+        Err(_) => "c++".to_owned(),
+    };
+    let mut compile = format!("{compiler} -O{level} {FLAGS}");
+    if cfg!(target_arch = "x86_64") {
+        compile += &format!(" -march={processor}");
+    }
+    let jobs = match env::var("CARGO_BUILD_JOBS").map(|it| it.parse()) {
+        Ok(Ok(jobs)) => jobs,
+        _ => thread::available_parallelism()?,
+    };
+    let mut command = Command::new("sh");
+    command.current_dir(work);
+    command.args(["-c", COMPILE, "sh", &jobs.to_string(), &compile]);
+    Progress::start(places, "compiling RocksDB, once").finish("rocksdb", LIMIT, &mut command)
 }
 
 /// Whether clang is installed and finds the C++ library. Without optimization, it needs 60 % of GCC's time.
@@ -145,39 +156,25 @@ fn has_clang() -> bool {
     probe.output().is_ok_and(|it| it.status.success())
 }
 
-/// Where cargo keeps the crate's source; downloads it if needed.
-fn crate_source(places: &Places) -> Result<PathBuf> {
-    let metadata = cargo::metadata(places)?;
+/// Where cargo keeps the source of a crate.
+fn crate_source<'a>(metadata: &'a Value, name: &str) -> Result<&'a Path> {
     let mut packages = metadata["packages"].as_array().into_iter().flatten();
     packages
-        .find(|package| package["name"] == SYS_CRATE)
+        .find(|package| package["name"] == name)
         .and_then(|package| Path::new(package["manifest_path"].as_str()?).parent())
-        .map(Path::to_path_buf)
-        .with_context(|| format!("cargo metadata does not list {SYS_CRATE}"))
+        .with_context(|| format!("cargo metadata does not list {name}"))
 }
 
-/// Replaces the crate's source list by group files that include the listed sources.
+/// The text of each group, which includes its share of the listed sources.
 ///
 /// Sources are dealt out in turn, so that the groups take about the same time.
-fn group_sources(source: &Path, groups: usize) -> Result<()> {
-    let list = source.join(SOURCE_LIST);
-    let sources = fs::read_to_string(&list).context("cannot read RocksDB's source list")?;
-    let sources = sources.lines().map(str::trim);
-    let sources: Vec<&str> = sources
-        .filter(|name| !name.is_empty() && *name != GENERATED_SOURCE)
-        .collect();
-    let mut names = String::new();
-    for group in 0..groups {
-        let name = format!("group_{group:02}.cc");
-        let mut includes = String::new();
-        for file in sources.iter().skip(group).step_by(groups) {
-            writeln!(includes, "#include \"{file}\"")?;
-        }
-        fs::write(source.join("rocksdb").join(&name), includes)
-            .with_context(|| format!("cannot write {name}"))?;
-        writeln!(names, "{name}")?;
+fn group_sources(list: &str, groups: usize) -> Vec<String> {
+    let sources = list.split_whitespace();
+    let mut texts = vec![String::new(); groups];
+    for (number, name) in sources.filter(|it| *it != GENERATED_SOURCE).enumerate() {
+        texts[number % groups] += &format!("#include \"{name}\"\n");
     }
-    fs::write(&list, names).context("cannot write RocksDB's source list")
+    texts
 }
 
 /// RocksDB's features in the workspace's manifest: `bindgen-runtime+lz4`.
@@ -200,18 +197,11 @@ mod tests {
 
     #[test]
     fn each_source_is_in_one_group() {
-        let folder = tempfile::tempdir().unwrap();
-        fs::create_dir(folder.path().join("rocksdb")).unwrap();
         let names: Vec<String> = (0..40).map(|index| format!("db/{index}.cc")).collect();
         let list = format!("{}\n{GENERATED_SOURCE}\n", names.join("\n"));
-        fs::write(folder.path().join(SOURCE_LIST), list).unwrap();
-        group_sources(folder.path(), GROUPS).unwrap();
-        let groups = fs::read_to_string(folder.path().join(SOURCE_LIST)).unwrap();
-        assert_eq!(groups.lines().count(), GROUPS);
-        let included: String = groups
-            .lines()
-            .map(|group| fs::read_to_string(folder.path().join("rocksdb").join(group)).unwrap())
-            .collect();
+        let groups = group_sources(&list, GROUPS);
+        assert_eq!(groups.len(), GROUPS);
+        let included = groups.concat();
         assert_eq!(included.lines().count(), names.len());
         for name in names {
             assert!(included.contains(&format!("\"{name}\"")), "{name}");
