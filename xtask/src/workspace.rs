@@ -44,7 +44,7 @@ impl TargetKind {
     /// The kind of a target in cargo's JSON. Examples, benchmarks and build scripts have none.
     pub(crate) fn of(target: &Value) -> Option<Self> {
         match target["kind"][0].as_str()? {
-            "lib" | "cdylib" => Some(Self::Library),
+            "lib" | "cdylib" | "proc-macro" => Some(Self::Library),
             "bin" => Some(Self::Program),
             "test" => Some(Self::Integration),
             _ => None,

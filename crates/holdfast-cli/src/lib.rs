@@ -29,8 +29,9 @@ use server_commands::ServerCommands;
 use std::process::ExitCode;
 
 /// Runs the process's command line, and returns the exit code. The program must install
-/// [`holdfast_memory::ZeroizingAllocator`].
-pub fn run(server: ServerCommands) -> ExitCode {
+/// [`holdfast_memory::ZeroizingAllocator`], and pass the result of [`holdfast_commit::commit!`].
+pub fn run(server: ServerCommands, commit: &'static str) -> ExitCode {
+    version::COMMIT.get_or_init(|| commit);
     // A node has no moment in which SIGHUP ends it, and parsing takes milliseconds.
     if std::env::args_os()
         .nth(1)

@@ -7,5 +7,8 @@ use std::process::ExitCode;
 static ALLOCATOR: holdfast_memory::ZeroizingAllocator = holdfast_memory::ZeroizingAllocator;
 
 fn main() -> ExitCode {
-    holdfast_cli::run(holdfast_cli::server_commands::UNAVAILABLE)
+    holdfast_cli::run(
+        holdfast_cli::server_commands::UNAVAILABLE,
+        holdfast_commit::commit!(),
+    )
 }

@@ -14,5 +14,5 @@ use std::process::ExitCode;
 static ALLOCATOR: holdfast_memory::ZeroizingAllocator = holdfast_memory::ZeroizingAllocator;
 
 fn main() -> ExitCode {
-    holdfast_cli::run(commands::SERVER_COMMANDS)
+    holdfast_cli::run(commands::SERVER_COMMANDS, holdfast_commit::commit!())
 }

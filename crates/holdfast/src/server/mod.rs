@@ -150,7 +150,7 @@ pub(crate) fn run(args: &ServerArgs, hardening: &Hardening) -> anyhow::Result<Ex
         Arc::clone(&reload),
     ));
     loop {
-        config.commit = holdfast_cli::version::COMMIT;
+        config.commit = holdfast_cli::version::commit();
         config.join_identity.clone_from(&args.identity);
         let ended = runtime.block_on(async {
             let shutdown = systemd::ready_until(signals::shutdown()?);
