@@ -43,7 +43,7 @@ Usage: cargo xtask <COMMAND>
       --advisory-db DIR  use this Git clone of the RustSec database instead of fetching it
       --max-age DAYS     accept a database whose last commit is this old (default: 14)
   semver               Check that the SDK still has the API of the last release
-  reference            Regenerate the pages in docs/reference
+  reference            Regenerate the pages in docs/reference, and the code for proto/
   rocksdb              Build RocksDB into the cache if needed, and print its path
   sim [ARGS]           Run deterministic simulations: --seeds A..B --jobs N, --replay SEED, --mutant all,
                        --read-leases, --measure failover|scale|hot-secret

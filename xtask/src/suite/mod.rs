@@ -34,8 +34,11 @@ use runner::{Finished, Runner, Verdict};
 
 /// Programs that a machine on which `up` works may lack. In the first part, they fail on every machine.
 const HIDDEN_PROGRAMS: &str = "curl git go jq micromamba node npm openssl python python3 sudo";
-/// The name of the tests that generate pages of the manual, and their targets.
-const GENERATORS: (&str, [&str; 3]) = ("reference_is_current", ["holdfast", "node", "system"]);
+/// The name of the tests that generate code and pages of the manual, and their targets.
+const GENERATORS: (&str, [&str; 4]) = (
+    "reference_is_current",
+    ["proto", "holdfast", "node", "system"],
+);
 
 /// Built tests, ready to run.
 pub(crate) struct Suite {
@@ -102,7 +105,7 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
     report(&count, ended)
 }
 
-/// `cargo xtask reference`: runs the tests that generate `docs/reference`, and lets them rewrite it.
+/// `cargo xtask reference`: runs the tests that generate `docs/reference` and the gRPC code, and lets them rewrite it.
 pub(crate) fn update_reference(places: &Places) -> Result<()> {
     let (name, targets) = GENERATORS;
     let mut count = Count::default();

@@ -112,7 +112,7 @@ fn check(path: &str, text: &str) -> Vec<String> {
             errors.push("has no lints; add `lints.workspace = true`".to_owned());
         }
     }
-    if path.ends_with(".rs") {
+    if path.ends_with(".rs") && !text.starts_with("// This file is @generated") {
         errors.extend(check_rust_file(path, text));
     }
     let mut errors: Vec<String> = errors

@@ -1,15 +1,40 @@
-//! Generates code from every file under `proto/`, without `protoc`.
+//! Generates `src/generated` from the files under `proto/`, without `protoc`.
 //!
-//! Paths are relative to the package, where cargo runs this program: checkouts that share a target directory share it
-//! too.
+//! The result is in the repository, so that a build of Holdfast does not compile the generators.
 
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::ffi::OsString;
+use std::fs;
 use std::path::{Path, PathBuf};
 
 const ROOT: &str = "../../proto";
+const GENERATED: &str = "src/generated";
 
-fn main() -> Result<(), Box<dyn std::error::Error>> {
+#[test]
+fn generated_reference_is_current() -> Result<(), Box<dyn Error>> {
+    let out = tempfile::tempdir()?;
+    generate(out.path())?;
+    let (stored, current) = (Path::new(GENERATED), contents(out.path())?);
+    if std::env::var("HOLDFAST_UPDATE_DOCS").is_ok_and(|value| value == "1") {
+        fs::remove_dir_all(stored)?;
+        fs::create_dir(stored)?;
+        generate(stored)?;
+    }
+    assert!(
+        contents(stored)? == current,
+        "{GENERATED} is stale; run `cargo xtask reference`"
+    );
+    Ok(())
+}
+
+fn contents(folder: &Path) -> std::io::Result<BTreeMap<OsString, Vec<u8>>> {
+    let read = |entry: fs::DirEntry| Ok((entry.file_name(), fs::read(entry.path())?));
+    fs::read_dir(folder)?.map(|entry| read(entry?)).collect()
+}
+
+fn generate(out: &Path) -> Result<(), Box<dyn Error>> {
     let root = Path::new(ROOT);
-    println!("cargo:rerun-if-changed={}", root.display());
     let mut files = Vec::new();
     for folder in [
         "dbplugin",
@@ -26,10 +51,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .include_source_info(true)
         .open_files(files.iter().filter(|file| file.starts_with(&public)))?
         .encode_file_descriptor_set();
-    let out = PathBuf::from(std::env::var("OUT_DIR")?);
-    std::fs::write(out.join("holdfast.v1.bin"), reflected)?;
+    fs::write(out.join("holdfast.v1.bin"), reflected)?;
     let descriptors = protox::compile(&files, [root])?;
     tonic_prost_build::configure()
+        .out_dir(out)
         .bytes(".holdfast.peer.v1")
         .build_transport(false)
         // They contain secrets.
@@ -48,11 +73,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 
 /// Adds the `.proto` files directly inside `folder`.
 fn collect(folder: &Path, files: &mut Vec<PathBuf>) -> std::io::Result<()> {
-    println!("cargo:rerun-if-changed={}", folder.display());
-    for entry in std::fs::read_dir(folder)? {
+    for entry in fs::read_dir(folder)? {
         let path = entry?.path();
         if path.extension().is_some_and(|ext| ext == "proto") {
-            println!("cargo:rerun-if-changed={}", path.display());
             files.push(path);
         }
     }
