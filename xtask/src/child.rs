@@ -3,15 +3,17 @@
 //! Invariants: a program that exceeds its time limit is killed. A step prints nothing in its first second, then without
 //! a terminal at most one line every 15 s, and exactly one line when it ends.
 
+use std::cell::Cell;
 use std::fs::{self, File};
 use std::io::{self, IsTerminal, Read, Seek, SeekFrom, Write};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode, Stdio};
+use std::process::{Child, Command, ExitCode, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 
 use crate::places::Places;
 
@@ -29,11 +31,18 @@ const LAST_LINE_BYTES_MAX: i64 = 4096;
 /// Most lines shown of a failed program.
 const SHOWN_LINES_MAX: usize = 200;
 
+thread_local! {
+    /// The processor time of the programs that this thread has run. Steps that overlap are in different threads.
+    static COMPUTED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
+
 /// A step in progress.
 pub(crate) struct Progress {
     label: String,
     logs: PathBuf,
     started: Instant,
+    /// [`COMPUTED`] at its start.
+    computed_before: Duration,
     shown: Instant,
     terminal: bool,
     appended: String,
@@ -53,6 +62,7 @@ impl Progress {
             label: label.into(),
             logs: places.target.join("xtask-logs"),
             started: Instant::now(),
+            computed_before: COMPUTED.get(),
             shown: Instant::now(),
             terminal: io::stderr().is_terminal(),
             appended: String::new(),
@@ -136,8 +146,9 @@ impl Progress {
             .with_context(|| format!("cannot run {program}"))?;
         let started = Instant::now();
         let ended = loop {
-            if let Some(status) = child.try_wait()? {
-                break Some(status);
+            if has_ended(&child)? {
+                count_processor_time(&child);
+                break Some(child.wait()?);
             }
             if started.elapsed() > limit {
                 child.kill()?;
@@ -205,7 +216,12 @@ impl Progress {
     pub(crate) fn end(self, success: bool, note: &str) -> String {
         self.clear();
         let took = duration(self.started.elapsed());
-        let line = format!("{} {:<8} {took:>14}  {note}", mark(success), self.label);
+        let computed = (COMPUTED.get() - self.computed_before).as_secs();
+        let line = format!(
+            "{} {:<8} {took:>14} {computed:>5} CPU s  {note}",
+            mark(success),
+            self.label
+        );
         let line = line.trim_end().to_owned();
         eprintln!("{line}");
         line
@@ -225,6 +241,23 @@ impl Outcome {
         print_end(&self.output);
         bail!("{}", self.status)
     }
+}
+
+/// Whether a process has ended. It is not reaped, so its times can still be read.
+pub(crate) fn has_ended(process: &Child) -> io::Result<bool> {
+    let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+    Ok(waitid(WaitId::Pid(Pid::from_child(process)), peek)?.is_some())
+}
+
+/// Adds the processor time of a process and of those that it has waited for to this thread's steps, and returns it.
+pub(crate) fn count_processor_time(process: &Child) -> Option<Duration> {
+    let stat = fs::read_to_string(format!("/proc/{}/stat", process.id())).ok()?;
+    // `utime`, `stime`, `cutime` and `cstime` in proc(5), which count hundredths of a second.
+    let fields = stat.rsplit_once(") ")?.1.split(' ').skip(11).take(4);
+    let ticks: Option<u64> = fields.map(|it| it.parse::<u64>().ok()).sum();
+    let time = Duration::from_millis(ticks? * 10);
+    COMPUTED.set(COMPUTED.get() + time);
+    Some(time)
 }
 
 /// Runs a brief program that must succeed, without a log or a time limit. Returns its standard output.
@@ -315,6 +348,16 @@ mod tests {
         assert_eq!(ended.output, "out\nerr\n");
         let error = ended.require_success().unwrap_err().to_string();
         assert!(error.starts_with("step: exit status: 3") && error.contains("step.log"));
+    }
+
+    #[test]
+    fn processor_time_of_a_programs_children_is_counted() {
+        // The kernel ends the loop after one processor second.
+        shell(
+            "(ulimit -t 1; while :; do :; done); true",
+            Duration::from_mins(1),
+        );
+        assert!(COMPUTED.get() > Duration::from_millis(500));
     }
 
     #[test]

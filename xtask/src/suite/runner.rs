@@ -14,7 +14,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid};
+use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::build::Test;
 use super::order::contend;
@@ -176,13 +176,10 @@ impl Runner<'_> {
     /// `None` while the test runs.
     fn result(&self, running: &mut Running) -> Result<Option<Finished>> {
         let took = running.started.elapsed();
-        // The times of a process can be read until it is reaped.
-        let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
-        let process = WaitId::Pid(Pid::from_child(&running.process));
-        if waitid(process, peek)?.is_none() && took < self.limit {
+        if !child::has_ended(&running.process)? && took < self.limit {
             return Ok(None);
         }
-        let computed = processor_time(&running.process).unwrap_or(took);
+        let computed = child::count_processor_time(&running.process).unwrap_or(took);
         let status = running.process.try_wait()?;
         let take = |file: &Path| -> Result<String> {
             let bytes = fs::read(file);
@@ -216,14 +213,6 @@ impl Runner<'_> {
             computed,
         }))
     }
-}
-
-/// The sum of `utime`, `stime`, `cutime` and `cstime` in proc(5), which count hundredths of a second.
-fn processor_time(process: &Child) -> Option<Duration> {
-    let stat = fs::read_to_string(format!("/proc/{}/stat", process.id())).ok()?;
-    let fields = stat.rsplit_once(") ")?.1.split(' ').skip(11).take(4);
-    let ticks: Option<u64> = fields.map(|it| it.parse::<u64>().ok()).sum();
-    Some(Duration::from_millis(ticks? * 10))
 }
 
 #[cfg(test)]
