@@ -4,6 +4,7 @@ mod crates;
 mod failing_tests;
 mod graph;
 mod imports;
+mod locked_crates;
 mod output_files;
 mod test_targets;
 pub(crate) mod version;
@@ -85,6 +86,7 @@ pub(crate) fn run(places: &Places) -> Result<String> {
     }
     let mut errors = graph::check(places)?;
     errors.extend(test_targets::check(&files));
+    errors.extend(locked_crates::check(&files));
     errors.extend(failing_tests::check(&files));
     errors.extend(files.iter().flat_map(|(path, text)| check(path, text)));
     // A source archive has no history.
