@@ -29,6 +29,7 @@ Usage: cargo xtask <COMMAND>
       --fast             compress less
       --verify           install each artifact in a chroot and run a cluster from it; needs root
       --windows          make the archive of holdfast-cli for Windows instead
+      --macos            the same for macOS, from a `--binary` that was built on a Mac
   release --key FILE   Check and package this commit, sign its checksums with an SSH key, and tag it;
                        takes the options of `advisories`; see RELEASING.md
   windows              Build holdfast-cli for Windows, and test it under Wine

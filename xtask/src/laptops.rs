@@ -13,7 +13,7 @@ use crate::install::install;
 use crate::places::Places;
 
 pub(crate) const WINDOWS: &str = "x86_64-pc-windows-gnu";
-const MACOS: &str = "aarch64-apple-darwin";
+pub(crate) const MACOS: &str = "aarch64-apple-darwin";
 
 /// Completes and runs a cargo command for the CLI. Warnings are errors.
 fn compile(places: &Places, target: &str, command: &mut Command) -> Result<()> {
@@ -52,7 +52,7 @@ pub(crate) fn test_windows(places: &Places) -> Result<()> {
     Progress::step(places, "wine", |progress| {
         install(places, "wine", progress)?;
         let out = places.target.join("dist-wine");
-        dist::make(places, progress, &client, &out, true, true)?;
+        dist::make(places, progress, &client, &out, true, dist::System::Windows)?;
         let mut test = Command::new(places.root.join("tests/clients/windows.sh"));
         test.args([server, out]);
         progress.output("wine", Duration::from_mins(10), &mut test)

@@ -11,10 +11,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use super::{LIMIT, VERSION, read};
-use crate::cargo;
+use super::{LIMIT, System, VERSION, read};
 use crate::child::Progress;
 use crate::places::Places;
+use crate::{cargo, laptops};
 
 const TREE: &str = "tree --locked --edges normal,no-proc-macro --prefix depth";
 /// How the names of files with licenses begin.
@@ -85,18 +85,15 @@ pub(super) struct Dependencies {
 }
 
 impl Dependencies {
-    pub(super) fn read(places: &Places, progress: &mut Progress, windows: bool) -> Result<Self> {
+    pub(super) fn read(places: &Places, progress: &mut Progress, system: System) -> Result<Self> {
         let mut tree = cargo::plain(places);
         tree.args(TREE.split(' '));
-        if windows {
-            tree.args([
-                "--package=holdfast-cli",
-                "--target",
-                crate::laptops::WINDOWS,
-            ]);
-        } else {
-            tree.arg("--package=holdfast");
-        }
+        let cli = |target| vec!["--package=holdfast-cli", "--target", target];
+        tree.args(match system {
+            System::Linux => vec!["--package=holdfast"],
+            System::MacOs => cli(laptops::MACOS),
+            System::Windows => cli(laptops::WINDOWS),
+        });
         let tree = progress.output("dist", LIMIT, &mut tree)?;
         Self::new(&tree, &cargo::metadata(places)?)
     }

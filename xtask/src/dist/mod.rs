@@ -18,10 +18,10 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::fs::Mode;
 
 use crate::args::Args;
-use crate::cargo;
 use crate::child::Progress;
 use crate::install::install;
 use crate::places::Places;
+use crate::{cargo, laptops};
 use dependencies::Dependencies;
 
 /// Time limit for each program. Compressing the binary takes longest.
@@ -35,6 +35,14 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("fish", "share/fish/vendor_completions.d/holdfast.fish"),
     ("zsh", "share/zsh/site-functions/_holdfast"),
 ];
+
+/// The system that the artifacts are for. Only Linux has the server; the others get an archive with the CLI.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum System {
+    Linux,
+    MacOs,
+    Windows,
+}
 
 /// The names of the artifacts.
 struct Names {
@@ -116,19 +124,30 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
     }
     let binary: Option<PathBuf> = args.value("--binary")?;
     let (fast, verify) = (args.flag("--fast"), args.flag("--verify"));
-    let windows = args.flag("--windows");
-    args.finish()?;
-    ensure!(!(verify && windows), "`--verify` is only for Linux");
-    ensure!(!verify || is_root(), "`--verify` needs root, for chroot");
-    let binary = match binary {
-        Some(binary) => binary,
-        None if windows => crate::laptops::build_for_windows(places, "release")?,
-        None => cargo::build_for_others(places)?,
+    let (system, name) = match (args.flag("--macos"), args.flag("--windows")) {
+        (false, false) => (System::Linux, "dist"),
+        (true, false) => (System::MacOs, "dist-macos"),
+        (false, true) => (System::Windows, "dist-windows"),
+        (true, true) => bail!("pass either `--macos` or `--windows`"),
     };
-    let name = if windows { "dist-windows" } else { "dist" };
+    args.finish()?;
+    ensure!(
+        !verify || system == System::Linux,
+        "`--verify` is only for Linux"
+    );
+    ensure!(!verify || is_root(), "`--verify` needs root, for chroot");
+    let binary = match (binary, system) {
+        (Some(binary), _) => binary,
+        (None, System::Linux) => cargo::build_for_others(places)?,
+        (None, System::Windows) => laptops::build_for_windows(places, "release")?,
+        (None, System::MacOs) => bail!(
+            "linking for macOS needs a Mac; run `cargo build --locked --release -p holdfast-cli` on one, and pass the \
+             program with `--binary`"
+        ),
+    };
     let out = places.target.join(name);
     let mut progress = Progress::start(places, "dist");
-    let mut result = make(places, &mut progress, &binary, &out, fast, windows);
+    let mut result = make(places, &mut progress, &binary, &out, fast, system);
     if verify {
         result = result.and_then(|()| verify::all(places, &mut progress, &out));
     }
@@ -141,7 +160,7 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
 /// Packages the tests' binary and tries the artifacts. Returns a note for the summary.
 pub(crate) fn ci(places: &Places, binary: &Path, progress: &mut Progress) -> Result<String> {
     let out = places.target.join("dist-ci");
-    make(places, progress, binary, &out, true, false)?;
+    make(places, progress, binary, &out, true, System::Linux)?;
     let note = if is_root() || env::var_os("CI").is_some() {
         verify::all(places, progress, &out)?;
         ""
@@ -163,13 +182,13 @@ pub(crate) fn make(
     binary: &Path,
     out: &Path,
     fast: bool,
-    windows: bool,
+    system: System,
 ) -> Result<()> {
     let binary = fs::canonicalize(binary).with_context(|| format!("no {}", binary.display()))?;
     // The modes of directories must not depend on the user.
     rustix::process::umask(Mode::WGRP | Mode::WOTH);
     install(places, "packaging", progress)?;
-    let dependencies = Dependencies::read(places, progress, windows)?;
+    let dependencies = Dependencies::read(places, progress, system)?;
     let mut dist = Dist {
         names: Names::new()?,
         commit: Commit::read(places, progress)?,
@@ -182,8 +201,10 @@ pub(crate) fn make(
     if out.exists() {
         fs::remove_dir_all(out).with_context(|| format!("cannot remove {}", out.display()))?;
     }
-    if windows {
-        return dist.for_windows(&binary, &dependencies);
+    match system {
+        System::Linux => {}
+        System::MacOs => return dist.for_macos(&binary, &dependencies),
+        System::Windows => return dist.for_windows(&binary, &dependencies),
     }
     let tree = dist.work.join(&dist.names.stem);
     fs::create_dir_all(tree.join("bin"))?;
@@ -286,6 +307,31 @@ impl Dist<'_> {
         pack.args(["-c", PACK, "sh"]).arg(binary);
         pack.args([format!("-{}", self.level), format!("../{stem}.zip")]);
         self.run(pack.env("TZ", "UTC").env("LC_ALL", "C"))?;
+        fs::remove_dir_all(&self.work)?;
+        self.checksums()
+    }
+
+    /// Makes a tarball with the CLI, under the name that the manual uses.
+    fn for_macos(&mut self, binary: &Path, dependencies: &Dependencies) -> Result<()> {
+        /// How a 64-bit Mach-O file for ARM begins.
+        const HEADER: [u8; 8] = [0xcf, 0xfa, 0xed, 0xfe, 0x0c, 0, 0, 1];
+        let program =
+            fs::read(binary).with_context(|| format!("cannot read {}", binary.display()))?;
+        ensure!(
+            program.starts_with(&HEADER),
+            "{} is not a program for {}",
+            binary.display(),
+            laptops::MACOS
+        );
+        let stem = format!("holdfast_{VERSION}_macos_arm64");
+        let tree = self.work.join(&stem);
+        self.names.sbom = format!("{stem}.cdx.json");
+        self.names.tarball = format!("{stem}.tar.gz");
+        self.names.stem = stem;
+        self.add_documents(&tree, dependencies)?;
+        fs::write(tree.join("holdfast"), program)?;
+        fs::set_permissions(tree.join("holdfast"), Permissions::from_mode(0o755))?;
+        self.tarball()?;
         fs::remove_dir_all(&self.work)?;
         self.checksums()
     }

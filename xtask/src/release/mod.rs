@@ -41,7 +41,7 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
         ensure!(status.success(), "`.ci/run --full` failed: {status}");
         let binary = cargo::build_for_others(places)?;
         Progress::step(places, "dist", |progress| {
-            dist::make(places, progress, &binary, out, false, false)?;
+            dist::make(places, progress, &binary, out, false, dist::System::Linux)?;
             dist::verify::all(places, progress, out).map(|()| String::new())
         })?;
         Ok(format!("Advisories: {database}"))
