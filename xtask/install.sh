@@ -129,6 +129,9 @@ verification)
 END
   [ $# -eq 0 ] || packages "$@"
   ;;
+/usr/bin/chromedriver)
+  { [ -e "$what" ] && [ -e /usr/lib/chromium/chromium-headless-shell ]; } || packages chromium-driver chromium-headless-shell
+  ;;
 servers | /*)
   # Programs that tests start, with their packages: all, or the one with this path.
   while read -r file package; do
@@ -149,8 +152,6 @@ servers | /*)
 /usr/bin/softhsm2-util softhsm2
 /usr/bin/swtpm swtpm
 /usr/bin/tpm2_activatecredential tpm2-tools
-/usr/bin/chromedriver chromium-driver
-/usr/lib/chromium/chromium-headless-shell chromium-headless-shell
 /usr/bin/prometheus prometheus
 /usr/bin/amtool prometheus-alertmanager
 /usr/sbin/nft nftables
@@ -216,8 +217,11 @@ js-linters)
   echo "$home/node_modules"
   ;;
 kubernetes)
-  # The API server, its database, Helm, and a linter for the recipe of GitHub Actions.
-  conda kubernetes-server=1.34.3 etcd=3.4.16 actionlint=1.7.12 kubernetes-helm=4.2.0
+  # The API server, its database and Helm.
+  conda kubernetes-server=1.34.3 etcd=3.4.16 kubernetes-helm=4.2.0
+  ;;
+actionlint)
+  conda actionlint=1.7.12
   ;;
 vault)
   conda vault=2.0.1

@@ -12,9 +12,9 @@ Usage: cargo xtask <COMMAND>
 
   up [ARGS]            Run an unsealed three-node dev cluster until Ctrl-C; ARGS are passed to
                        `holdfast dev`. Its data stays in ~/.local/state/holdfast/dev, or in --data-dir
-  test                 Run the self-contained tests, and the main ones on real clusters
+  test                 Run the fast, self-contained tests, and the smoke tests on real clusters
   test TARGET [NAME]…  Build one crate's tests and run them, or those with NAME in their names.
-                       TARGET is a crate such as `engines`, or `system`, or `instructions`.
+                       TARGET is a crate such as `engines`, or `smoke`, `system` or `instructions`.
       --lib, --bin       only the tests in `src/`: those of the library, or of the program
       --integration      only the tests in `tests/`
       --nocapture        print the output of a test that passes too, when it ends
@@ -35,7 +35,9 @@ Usage: cargo xtask <COMMAND>
   windows              Build holdfast-cli for Windows, and test it under Wine
   ci                   Run the linters, every test that has not passed in `test`, chaos scenarios
                        and simulations
-      --full             also the packages, the builds for other systems and the seeded bugs
+      --interop          instead, the tests with Vault, Terraform, Kubernetes, Chromium, other
+                         languages' clients and the like, which `ci` leaves out
+      --full             both, and the packages, the builds for other systems and the seeded bugs
       --only STEP        run only this step (can be repeated)
       --from STEP        run this step and all later ones
       --list             list the steps

@@ -78,7 +78,7 @@ fn add_clients(places: &Places, harness: &mut Command) {
 
 fn build(places: &Places, profile: Profile) -> Result<()> {
     cargo::build_server(places, profile)?;
-    let packages = Workspace::read(places)?.select("holdfast-shim");
+    let packages = Workspace::read(places)?.select(&["holdfast-shim"]);
     let args = format!("{packages} --lib --bin holdfast-chaos");
     cargo::build(places, "chaos harness", &args, profile)
 }

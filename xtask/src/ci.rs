@@ -2,7 +2,7 @@
 //!
 //! Invariants: CI runs the same code as a developer. Each step can run alone. No result depends on the date.
 
-use std::fs;
+use std::mem::take;
 use std::panic::resume_unwind;
 use std::path::PathBuf;
 use std::process::Command;
@@ -28,7 +28,7 @@ type Step = (
 );
 
 /// Steps run in this order: fast ones first.
-const STEPS: [Step; 22] = [
+const STEPS: [Step; 23] = [
     ("setup", "install missing build requirements", Ci::setup),
     ("fmt", "check the formatting", Ci::fmt),
     ("tidy", "check the repository's conventions", Ci::tidy),
@@ -44,6 +44,11 @@ const STEPS: [Step; 22] = [
     ("compile", "build the tests", Ci::compile),
     ("simbuild", "build the simulator", Ci::simbuild),
     ("tests", "run the tests that `test` has left", Ci::tests),
+    (
+        "interop",
+        "run the tests with large programs of others",
+        Ci::interop,
+    ),
     ("packages", "make and install the packages", Ci::packages),
     ("chaos", "run fault-injection scenarios", Ci::chaos),
     ("mutants", "check that seeded bugs are found", Ci::mutants),
@@ -58,9 +63,11 @@ const STEPS: [Step; 22] = [
 ];
 
 /// These steps run only with `--full`, or by name.
-const FULL: [&str; 3] = ["laptops", "packages", "mutants"];
+const FULL: [&str; 4] = ["laptops", "interop", "packages", "mutants"];
+/// The steps of `--interop`.
+const INTEROP: [&str; 2] = ["setup", "interop"];
 /// These steps often wait for timers and other processes.
-const WAITING: [&str; 3] = ["tests", "packages", "chaos"];
+const WAITING: [&str; 4] = ["tests", "interop", "packages", "chaos"];
 /// These steps only compute, so a busy machine cannot change their results.
 const COMPUTING: [&str; 8] = [
     "clippy", "laptops", "docs", "binary", "doctests", "simbuild", "mutants", "sim",
@@ -104,7 +111,9 @@ struct Ended {
 pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
     if args.flag("--list") {
         for (name, what, _) in STEPS {
-            let when = if FULL.contains(&name) {
+            let when = if name == "interop" {
+                " (with --interop or --full)"
+            } else if FULL.contains(&name) {
                 " (with --full)"
             } else {
                 ""
@@ -142,6 +151,9 @@ fn choose(args: &mut Args, is_full: bool) -> Result<Vec<Step>> {
     let mut only: Vec<String> = Vec::new();
     while let Some(name) = args.value("--only")? {
         only.push(name);
+    }
+    if args.flag("--interop") && !is_full {
+        only.extend(INTEROP.map(str::to_owned));
     }
     let from: Option<String> = args.value("--from")?;
     let is_known = |asked: &String| STEPS.iter().any(|(name, ..)| name == asked);
@@ -258,14 +270,20 @@ impl Ci {
     }
 
     fn actions(&mut self, progress: &mut Progress) -> Result<String> {
-        const WORKFLOW: &str = ".github/workflows/ci.yml";
-        const IMAGE: &str = concat!("image: rust:", env!("CARGO_PKG_RUST_VERSION"));
-        let workflow = fs::read_to_string(self.places.root.join(WORKFLOW)).context(WORKFLOW)?;
-        ensure!(
-            workflow.contains(IMAGE),
-            "{WORKFLOW} does not use the workspace's `rust-version`; set `{IMAGE}`"
-        );
-        let programs = install(&self.places, "kubernetes", progress)?;
+        const VERSION: &str = env!("CARGO_PKG_RUST_VERSION");
+        for (name, key) in [
+            ("job", "image: rust:"),
+            ("release", "image: rust:"),
+            ("release", "RUSTUP_TOOLCHAIN: "),
+        ] {
+            let file = format!(".github/workflows/{name}.yml");
+            let workflow = dist::read(&self.places.root.join(&file))?;
+            ensure!(
+                workflow.contains(&format!("{key}{VERSION}")),
+                "{file} does not use the workspace's `rust-version`; set `{key}{VERSION}`"
+            );
+        }
+        let programs = install(&self.places, "actionlint", progress)?;
         let mut command = Command::new(format!("{programs}/actionlint"));
         check(progress, "actions", command.current_dir(&self.places.root))
     }
@@ -373,7 +391,13 @@ impl Ci {
     fn suite(&mut self) -> Result<&mut Suite> {
         let suite = match self.suite.take() {
             Some(suite) => suite,
-            None => Suite::build(&self.places, Need::Optimised)?,
+            None => {
+                let mut suite = Suite::build(&self.places, Need::Optimised)?;
+                if self.is_full {
+                    suite.try_every_case();
+                }
+                suite
+            }
         };
         Ok(self.suite.insert(suite))
     }
@@ -393,13 +417,17 @@ impl Ci {
     }
 
     fn tests(&mut self, progress: &mut Progress) -> Result<String> {
-        let mut count = Count::default();
-        if self.is_full {
-            self.suite()?.try_every_case();
-        }
-        let ended = self.suite()?.run_second_part(&mut count, progress);
+        let mut count = take(&mut self.count);
+        let ended = (self.suite()).and_then(|suite| suite.run_second_part(&mut count, progress));
         self.count = count;
         ended
+    }
+
+    fn interop(&mut self, progress: &mut Progress) -> Result<String> {
+        match &mut self.suite {
+            Some(suite) => suite.run_interop(&mut self.count, progress),
+            None => Suite::build_interop(&self.places)?.run_interop(&mut self.count, progress),
+        }
     }
 
     fn packages(&mut self, progress: &mut Progress) -> Result<String> {
@@ -442,6 +470,8 @@ mod tests {
     fn only_and_from_choose_steps() {
         assert_eq!(chosen("--full").unwrap().len(), STEPS.len());
         assert_eq!(chosen("").unwrap().len(), STEPS.len() - FULL.len());
+        assert_eq!(chosen("--interop").unwrap(), INTEROP);
+        assert_eq!(chosen("--interop --full").unwrap().len(), STEPS.len());
         assert_eq!(chosen("--only mutants").unwrap(), ["mutants"]);
         assert_eq!(chosen("--only sim --only tests").unwrap(), ["tests", "sim"]);
         assert_eq!(chosen("--from docs").unwrap(), ["docs", "sim"]);

@@ -17,7 +17,8 @@ const NO_APT: &str = "HOLDFAST_NO_APT";
 const APT_NEEDED: &str = "system packages are needed: ";
 
 /// Programs that tests find by a variable.
-const CLIENTS: [(&str, &str); 12] = [
+const CLIENTS: [(&str, &str); 13] = [
+    ("actionlint", "HOLDFAST_ACTIONLINT"),
     ("clippy", "HOLDFAST_CLIPPY"),
     ("moto", "HOLDFAST_MOTO"),
     ("hvac", "HOLDFAST_PYTHON"),
@@ -30,6 +31,29 @@ const CLIENTS: [(&str, &str); 12] = [
     ("vault", "HOLDFAST_VAULT"),
     ("terraform", "HOLDFAST_TERRAFORM"),
     ("release", "HOLDFAST_RELEASE_BIN"),
+];
+
+/// What the tests of `cargo xtask ci` ask for. `servers` are Debian's packages, except the browser.
+pub(crate) const PROGRAMS: &[&str] = &[
+    "servers",
+    "HOLDFAST_ACTIONLINT",
+    "HOLDFAST_CLIPPY",
+    "HOLDFAST_MOTO",
+    "HOLDFAST_RELEASE_BIN",
+];
+/// What only the tests of `cargo xtask ci --interop` may ask for, because it takes long to install or to run.
+pub(crate) const INTEROP_PROGRAMS: &[&str] = &[
+    "/usr/bin/chromedriver",
+    "HOLDFAST_COSIGN",
+    "HOLDFAST_GENERATED_CLIENTS",
+    "HOLDFAST_GO",
+    "HOLDFAST_KUBERNETES",
+    "HOLDFAST_OIDC_PROVIDER",
+    "HOLDFAST_PYTHON",
+    "HOLDFAST_SEAWEEDFS",
+    "HOLDFAST_TERRAFORM",
+    "HOLDFAST_VAULT",
+    sdk::VARIABLE,
 ];
 
 /// Installs something if it is missing. Returns its path.
@@ -69,16 +93,14 @@ pub(crate) fn install_for_test(
     }
 }
 
-/// Installs everything that tests use, so that none runs twice. Returns their variables. Only CI requires success.
-pub(crate) fn install_for_all_tests(
+/// Installs programs for tests, and returns their variables. Only CI requires success.
+pub(crate) fn install_all(
     places: &Places,
+    programs: &[&str],
     progress: &mut Progress,
 ) -> Result<Vec<(&'static str, OsString)>> {
     let mut variables = Vec::new();
-    for program in ["servers", sdk::VARIABLE]
-        .into_iter()
-        .chain(CLIENTS.map(|(_, name)| name))
-    {
+    for program in programs {
         match install_for_test(places, program, progress) {
             Ok(variable) => variables.extend(variable),
             Err(error) if env::var_os("CI").is_some() => bail!("cannot install {program}: {error}"),

@@ -100,10 +100,10 @@ impl Workspace {
         Some(Self { packages })
     }
 
-    /// Cargo's arguments that select this package, and all those without a library, separated by spaces. With `--lib`,
-    /// only the first is built. The others add the features of the whole workspace; see `tests/features`.
-    pub(crate) fn select(&self, package: &str) -> String {
-        let selected = |it: &&Package| !it.has_library || it.name == package;
+    /// Cargo's arguments that select these packages, and all those without a library, separated by spaces. With
+    /// `--lib`, only the former are built. The others add the features of the whole workspace; see `tests/features`.
+    pub(crate) fn select(&self, packages: &[&str]) -> String {
+        let selected = |it: &&Package| !it.has_library || packages.contains(&&*it.name);
         let selected = self.packages.iter().filter(selected);
         let flags: Vec<String> = selected
             .map(|it| format!("--package={}", it.name))

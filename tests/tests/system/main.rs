@@ -1,4 +1,5 @@
 //! Tests of whole clusters, in one program: linking one per file takes longer than running them.
+//! Those that `cargo xtask test` runs are in `tests/smoke`.
 
 mod addresses;
 mod agent;
@@ -19,7 +20,6 @@ mod curl;
 mod dev;
 mod device;
 mod dry_runs;
-mod durability;
 mod envoy;
 mod everything;
 #[cfg(test)]
@@ -41,10 +41,8 @@ mod key_files;
 mod kms_keys;
 mod kubernetes;
 mod kv_transfer;
-mod lifecycle;
 mod load_balancer;
 mod lockouts;
-mod manual;
 mod members;
 mod migrate;
 mod monitoring;
@@ -62,7 +60,6 @@ mod releases;
 mod rolling_upgrade;
 mod scan;
 mod sdk;
-mod secrecy;
 mod signals;
 mod signing;
 mod snapshots;
@@ -70,7 +67,6 @@ mod sync;
 mod ui;
 mod undo;
 mod unusual;
-mod upgrade;
 mod users_text;
 mod vault;
 mod vaultrs;

@@ -93,7 +93,7 @@ async fn github_job_gets_a_masked_secret() {
     if !are_installed(&["/usr/bin/jq", "/usr/bin/curl"]) {
         return;
     }
-    if let Some(programs) = client_program("HOLDFAST_KUBERNETES") {
+    if let Some(programs) = client_program("HOLDFAST_ACTIONLINT") {
         let mut lint = Command::new(programs.join("actionlint"));
         lint.arg(recipe("github-actions.yml"));
         must_succeed(lint).await;

@@ -21,6 +21,7 @@ const HARNESS: &str = "holdfast-tests";
 /// Its targets. The second counts instructions, also those of RocksDB.
 const SYSTEM: &str = "system";
 const INSTRUCTIONS: &str = "instructions";
+const SMOKE: &str = "smoke";
 const SHIM: &str = "holdfast-shim";
 /// The examples that system tests run.
 const EXAMPLES: [&str; 3] = ["function", "reload", "secret"];
@@ -50,24 +51,40 @@ pub(super) struct BuiltTests {
     pub(super) variables: Vec<(&'static str, OsString)>,
 }
 
-/// Some test targets of one package.
-pub(super) struct Selection<'a> {
+/// A test target with its package.
+#[derive(Clone, Copy)]
+pub(super) struct Target<'a> {
     package: &'a Package,
-    targets: Vec<&'a TestTarget>,
+    target: &'a TestTarget,
+}
+
+impl Target<'_> {
+    fn name(&self) -> &str {
+        name_of(self.package, &self.target.name)
+    }
+
+    /// How the IDs of its tests start.
+    pub(super) fn id_start(&self) -> String {
+        id_start(self.name(), self.target.kind)
+    }
 }
 
 impl Test {
     /// Unique in the workspace: `engines --lib totp::tests::codes_expire`. As arguments of `cargo xtask test`, it
     /// selects the test.
     pub(super) fn id(&self) -> String {
-        let flag = match self.binary.kind {
-            TargetKind::Library => " --lib",
-            TargetKind::Program => " --bin",
-            TargetKind::Integration if [SYSTEM, INSTRUCTIONS].contains(&&*self.binary.name) => "",
-            TargetKind::Integration => " --integration",
-        };
-        format!("{}{flag} {}", self.binary.name, self.name)
+        id_start(&self.binary.name, self.binary.kind) + &self.name
     }
+}
+
+fn id_start(name: &str, kind: TargetKind) -> String {
+    let flag = match kind {
+        TargetKind::Library => " --lib",
+        TargetKind::Program => " --bin",
+        TargetKind::Integration if [SYSTEM, INSTRUCTIONS, SMOKE].contains(&name) => "",
+        TargetKind::Integration => " --integration",
+    };
+    format!("{name}{flag} ")
 }
 
 /// The name of a target in commands: that of its crate, except for the two of the system tests.
@@ -79,34 +96,41 @@ fn name_of<'a>(package: &'a Package, target: &'a str) -> &'a str {
     }
 }
 
+/// All test targets of the workspace.
+pub(super) fn targets(workspace: &Workspace) -> Vec<Target<'_>> {
+    let mut all = Vec::new();
+    for package in &workspace.packages {
+        all.extend(
+            package
+                .test_targets
+                .iter()
+                .map(|target| Target { package, target }),
+        );
+    }
+    all
+}
+
 /// The targets with this name, and of this kind if one is given.
 pub(super) fn select<'a>(
     workspace: &'a Workspace,
     name: &str,
     kind: Option<TargetKind>,
-) -> Result<Selection<'a>> {
+) -> Result<Vec<Target<'a>>> {
     let name = name.strip_prefix("holdfast-").unwrap_or(name);
-    for package in &workspace.packages {
-        let mut targets: Vec<&TestTarget> = package.test_targets.iter().collect();
-        targets.retain(|target| name_of(package, &target.name) == name);
-        if !targets.is_empty() {
-            targets.retain(|target| kind.is_none_or(|kind| kind == target.kind));
-            ensure!(
-                !targets.is_empty(),
-                "`{name}` has no tests of that kind; leave out the flag"
-            );
-            return Ok(Selection { package, targets });
-        }
+    let (mut named, others): (Vec<_>, Vec<_>) = targets(workspace)
+        .into_iter()
+        .partition(|it| it.name() == name);
+    if named.is_empty() {
+        let names: BTreeSet<&str> = others.iter().map(Target::name).collect();
+        let names = Vec::from_iter(names).join(", ");
+        bail!("there is no test target `{name}`; the targets are {names}");
     }
-    let names: BTreeSet<&str> = (workspace.packages.iter())
-        .flat_map(|it| {
-            it.test_targets
-                .iter()
-                .map(move |target| name_of(it, &target.name))
-        })
-        .collect();
-    let names = Vec::from_iter(names).join(", ");
-    bail!("there is no test target `{name}`; the targets are {names}")
+    named.retain(|it| kind.is_none_or(|kind| kind == it.target.kind));
+    ensure!(
+        !named.is_empty(),
+        "`{name}` has no tests of that kind; leave out the flag"
+    );
+    Ok(named)
 }
 
 /// Builds every test of the workspace.
@@ -125,30 +149,41 @@ pub(super) fn all(
 pub(super) fn selected(
     places: &Places,
     workspace: &Workspace,
-    selection: &Selection<'_>,
+    targets: &[Target<'_>],
     progress: &mut Progress,
 ) -> Result<BuiltTests> {
-    let Selection { package, targets } = selection;
-    let starts_servers = package.name == HARNESS || package.depends_on(HARNESS);
-    let need = if targets.iter().any(|target| target.name == INSTRUCTIONS) {
+    let has = |name: &str| targets.iter().any(|it| it.name() == name);
+    let packages = || targets.iter().map(|it| it.package);
+    let starts_servers = packages().any(|it| it.name == HARNESS || it.depends_on(HARNESS));
+    let need = if has(INSTRUCTIONS) {
         Some(Need::Optimised)
     } else {
-        (starts_servers || workspace.tests_link(package, "rocksdb")).then_some(Need::Any)
+        (starts_servers || packages().any(|it| workspace.tests_link(it, "rocksdb")))
+            .then_some(Need::Any)
     };
     if starts_servers {
         let mut args = "build --workspace --bin holdfast".to_owned();
-        if targets.iter().any(|target| target.name == SYSTEM) {
+        if has(SYSTEM) {
             args.extend(EXAMPLES.map(|name| format!(" --example {name}")));
         }
         compile(places, need, &args, progress)?;
     }
-    let mut args = format!("test --no-run {}", workspace.select(&package.name));
-    args.extend(targets.iter().map(|target| match target.kind {
-        TargetKind::Library => " --lib".to_owned(),
-        TargetKind::Program => format!(" --bin {}", target.name),
-        TargetKind::Integration => format!(" --test {}", target.name),
-    }));
-    list(places, workspace, &compile(places, need, &args, progress)?)
+    // `--lib` applies to every selected package, so libraries have a command of their own.
+    let (libraries, others): (Vec<Target<'_>>, Vec<Target<'_>>) =
+        (targets.iter()).partition(|it| it.target.kind == TargetKind::Library);
+    let mut artifacts = Vec::new();
+    for targets in [libraries, others].iter().filter(|it| !it.is_empty()) {
+        let packages: Vec<&str> = targets.iter().map(|it| &*it.package.name).collect();
+        let flags = targets.iter().map(|it| match it.target.kind {
+            TargetKind::Library => " --lib".to_owned(),
+            TargetKind::Program => format!(" --bin {}", it.target.name),
+            TargetKind::Integration => format!(" --test {}", it.target.name),
+        });
+        let mut args = format!("test --no-run {}", workspace.select(&packages));
+        args.extend(BTreeSet::from_iter(flags));
+        artifacts.extend(compile(places, need, &args, progress)?);
+    }
+    list(places, workspace, &artifacts)
 }
 
 /// Replaces the tests that simulate clusters with builds of them that are optimized like the simulator.
@@ -158,7 +193,7 @@ pub(super) fn optimize_simulations(
     progress: &mut Progress,
 ) -> Result<()> {
     let (workspace, name) = (Workspace::read(places)?, sim::PROGRAM);
-    let packages = workspace.select(name);
+    let packages = workspace.select(&[name]);
     let args = sim::with_hot_crates(format!(
         "test --no-run {packages} --bin {name} --test seeds"
     ));
@@ -166,10 +201,7 @@ pub(super) fn optimize_simulations(
     let artifacts = compile(&places, Some(Need::Optimised), &args, progress)?;
     for optimized in list(&places, &workspace, &artifacts)?.tests {
         let id = optimized.id();
-        // A pass in the first part counts only for the same binary.
-        if !super::parts::is_in_first_part(&id)
-            && let Some(test) = tests.iter_mut().find(|it| it.id() == id)
-        {
+        if let Some(test) = tests.iter_mut().find(|it| it.id() == id) {
             *test = optimized;
         }
     }

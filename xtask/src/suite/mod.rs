@@ -22,7 +22,7 @@ use crate::args::Args;
 use crate::cargo::{self, Profile};
 use crate::checkout;
 use crate::child::Progress;
-use crate::install::{install_for_all_tests, install_for_test};
+use crate::install::{INTEROP_PROGRAMS, PROGRAMS, install_all, install_for_test};
 use crate::places::Places;
 use crate::rocksdb::Need;
 use crate::workspace::{TargetKind, Workspace};
@@ -46,6 +46,8 @@ pub(crate) struct Suite {
     built: BuiltTests,
     jobs: usize,
     shows_output: bool,
+    /// The programs that are not installed for a test that asks for one. The test fails instead.
+    refused: &'static [&'static str],
 }
 
 /// `cargo xtask test`
@@ -71,14 +73,16 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
         "pass only one of `--lib`, `--bin` and `--integration`"
     );
     let kind = kinds.first().map(|(_, kind)| *kind);
+    let is_first_part = target.is_none() && names.is_empty() && !ignored && !list;
     let mut suite = match &target {
         Some(target) => Suite::build_target(places, target, kind)?,
         None if kind.is_some() => bail!("name a target, as in `cargo xtask test engines --lib`"),
+        None if is_first_part => Suite::build_part(places, parts::is_in_first_part)?,
         None => Suite::build(places, Need::Any)?,
     };
     suite.shows_output = shows_output;
     let mut count = Count::default();
-    if target.is_none() && names.is_empty() && !ignored && !list {
+    if is_first_part {
         let ended = Progress::step(places, "test", |it| suite.run_first_part(&mut count, it));
         return report(&count, ended);
     }
@@ -135,7 +139,23 @@ impl Suite {
         cargo::ready(places, need)?;
         Self::build_with(places, |workspace, progress| {
             let built = build::all(places, workspace, need, progress)?;
-            parts::check_lists(&built.tests).map(|()| built)
+            let ids: Vec<String> = built.tests.iter().map(Test::id).collect();
+            parts::check_lists(&ids).map(|()| built)
+        })
+    }
+
+    /// Builds the targets that have tests of `cargo xtask ci --interop`.
+    pub(crate) fn build_interop(places: &Places) -> Result<Self> {
+        Self::build_part(places, parts::has_interop)
+    }
+
+    /// Builds the targets that are chosen by how the IDs of their tests start.
+    fn build_part(places: &Places, is_chosen: fn(&str) -> bool) -> Result<Self> {
+        cargo::ready(places, Need::Any)?;
+        Self::build_with(places, |workspace, progress| {
+            let mut targets = build::targets(workspace);
+            targets.retain(|it| is_chosen(&it.id_start()));
+            build::selected(places, workspace, &targets, progress)
         })
     }
 
@@ -161,6 +181,7 @@ impl Suite {
             built,
             jobs,
             shows_output: false,
+            refused: &[],
         })
     }
 
@@ -198,7 +219,6 @@ impl Suite {
     /// Runs the tests that need no other program. Returns a note that says what is left.
     fn run_first_part(&self, count: &mut Count, progress: &mut Progress) -> Result<String> {
         let mut tests = self.tests(false);
-        let total = tests.len();
         tests.retain(|test| parts::is_in_first_part(&test.id()));
         let (file, server) = self.record();
         checkout::remove(&file)?;
@@ -217,34 +237,63 @@ impl Suite {
             "{} of the tests failed",
             count.failed.len()
         );
-        Ok(format!(
-            "left to `cargo xtask ci`: {} tests with clusters, other programs or root; linters, packages, chaos, seeds",
-            total - count.total()
-        ))
+        Ok("left to `cargo xtask ci`: slow tests, those that need other programs or root, linters, chaos, seeds".to_owned())
     }
 
-    /// Runs every test that has not passed in the first part. `count` then covers both parts.
+    /// Runs every test that has not passed in the first part, except those of `--interop`. `count` then covers both parts.
     pub(crate) fn run_second_part(
         &mut self,
         count: &mut Count,
         progress: &mut Progress,
     ) -> Result<String> {
-        let (all, (file, server)) = (self.tests(false), self.record());
-        let rest = parts::second_part(&file, &all, &server)?;
-        let (before, now) = (all.len() - rest.len(), rest.len());
+        let (mut tests, (file, server)) = (self.tests(false), self.record());
+        let all = tests.len();
+        tests.retain(|test| !parts::is_interop(&test.id()));
+        let rest = parts::second_part(&file, &tests, &server)?;
+        let (before, now, left) = (tests.len() - rest.len(), rest.len(), all - tests.len());
         count.passed += before;
-        self.built
-            .variables
-            .extend(install_for_all_tests(&self.places, progress)?);
-        self.run_with_programs(rest, count, progress)?;
-        let (listed, judged) = (all.len(), count.total());
+        self.refused = INTEROP_PROGRAMS;
+        let ended = self.run_all(rest, PROGRAMS, count, progress);
+        self.refused = &[];
+        ended.map(|()| {
+            format!(
+                "{now} of {all} tests; {before} passed in `test`, {left} are left to `--interop`"
+            )
+        })
+    }
+
+    /// Runs the tests with large programs of others.
+    pub(crate) fn run_interop(
+        &mut self,
+        count: &mut Count,
+        progress: &mut Progress,
+    ) -> Result<String> {
+        let mut tests = self.tests(false);
+        tests.retain(|test| parts::is_interop(&test.id()));
+        let note = format!("{} tests", tests.len());
+        let programs = [&["servers", "HOLDFAST_MOTO"], INTEROP_PROGRAMS].concat();
+        self.run_all(tests, &programs, count, progress)
+            .map(|()| note)
+    }
+
+    /// Installs the programs first, so that no test runs twice. Fails unless every test gets a verdict.
+    fn run_all(
+        &mut self,
+        tests: Vec<Test>,
+        programs: &[&str],
+        count: &mut Count,
+        progress: &mut Progress,
+    ) -> Result<()> {
+        let variables = install_all(&self.places, programs, progress)?;
+        self.built.variables.extend(variables);
+        let (listed, before) = (tests.len(), count.total());
+        self.run_with_programs(tests, count, progress)?;
+        let judged = count.total() - before;
         ensure!(
             judged == listed,
-            "the workspace has {listed} tests, but {judged} have a verdict"
+            "{listed} tests were to run, but {judged} have a verdict"
         );
-        Ok(format!(
-            "{now} tests; with the {before} of `cargo xtask test`, all {listed}"
-        ))
+        Ok(())
     }
 
     /// Runs tests. If one lacks a program, installs that and runs the test again. In CI, it must not lack any in the end.
@@ -254,11 +303,19 @@ impl Suite {
         count: &mut Count,
         progress: &mut Progress,
     ) -> Result<String> {
+        let failed_before = count.failed.len();
         let (mut tried, mut missing) = (BTreeSet::new(), BTreeSet::new());
         while !tests.is_empty() {
             let finished = self.run(std::mem::take(&mut tests), &self.built.variables, progress)?;
             let mut installed = BTreeSet::new();
-            for it in finished {
+            for mut it in finished {
+                if let Verdict::Needs(program) = &it.verdict
+                    && self.refused.contains(&&**program)
+                {
+                    it.verdict = Verdict::Failed(format!(
+                        "it needs {program}; add it to `INTEROP` in xtask/src/suite/parts.rs"
+                    ));
+                }
                 if let Verdict::Needs(program) = &it.verdict {
                     if tried.insert(program.clone()) && self.install(program, progress) {
                         installed.insert(program.clone());
@@ -272,11 +329,8 @@ impl Suite {
                 count.add(&it);
             }
         }
-        ensure!(
-            count.failed.is_empty(),
-            "{} of the tests failed",
-            count.failed.len()
-        );
+        let failed = count.failed.len() - failed_before;
+        ensure!(failed == 0, "{failed} of the tests failed");
         let is_ci = env::var_os("CI").is_some();
         ensure!(
             missing.is_empty() || !is_ci,

@@ -1,8 +1,9 @@
-//! Divides the tests between `cargo xtask test` and `cargo xtask ci`.
+//! Divides the tests between `cargo xtask test`, `cargo xtask ci` and `cargo xtask ci --interop`.
 //!
-//! Invariant: the second part is whatever did not pass in the first, so together they are the whole list.
+//! Invariant: the second part is whatever neither passed in the first nor is listed for the third, so together they are
+//! the whole list. The lists hold the starts of test IDs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -12,55 +13,114 @@ use anyhow::{Context, Result, ensure};
 use super::build::Test;
 use super::runner::{Finished, Verdict};
 
-/// The tests that start real servers or simulate whole clusters, by the start of their IDs.
-const WITH_CLUSTERS: [&str; 9] = [
-    "chaos --integration gameday::",
-    "instructions ",
-    "sim --bin commands::tests::inconclusive_run",
-    "sim --bin commands::tests::passing_replay",
-    "sim --bin commands::tests::sweep_",
-    "sim --bin output::tests::json_",
+/// The names that `cargo xtask test` leaves wholly to CI: the system tests, and the check of generated code.
+const LEFT_NAMES: [&str; 3] = ["instructions", "proto", "system"];
+/// The other targets that `cargo xtask test` does not compile. Each has only the smaller share of its crate's tests, and
+/// a library's unit tests take as long to compile as the library.
+const LEFT_TARGETS: &[&str] = &[
+    "barrier --lib ",
+    "chaos --integration ",
+    "cli --integration ",
+    "client --lib ",
+    "machine --lib ",
+    "node --integration ",
+    "request --lib ",
+    "sim --bin ",
     "sim --integration ",
-    "system ",
+    "store --lib ",
+    "transport --lib ",
     "workload --integration ",
 ];
-/// Those of them that `cargo xtask test` runs.
-const MAIN_JOB: [&str; 13] = [
-    // The tutorial
-    "system manual::",
-    // Failover
-    "system durability::",
-    "system upgrade::",
-    // Unsealing
-    "system ceremonies::",
-    "system lifecycle::",
-    "system secrecy::",
-    // Restore
-    "system snapshots::state_is_restored",
-    "system snapshots::clients_of_a_lost_cluster",
-    // The stored formats
-    "system format0::migrated_node_answers",
-    "system formats::",
-    "system releases::",
-    // Simulated seeds
-    "sim --integration correct_clusters_pass",
-    "sim --integration loss_of_the_leaders_region",
+/// The tests that `cargo xtask test` does not run, because each takes over two processor seconds. See
+/// `target/xtask-logs/test-seconds.log`.
+const SLOW: &[&str] = &[
+    "barrier --integration schema::pinned::stored_types_have_the_pinned_layout",
+    "consensus --lib tests::gossip::time_runs_on_when_non_voters_outvote",
+    "engines --integration kv_v2_model::engine_agrees_with_model",
+    "gameday --lib steps::tests::every_built_in_step_fails_in_its_bad_state",
+    "holdfast --integration vault_link::scripts_for_vault_run_unchanged",
+    "node --lib config::descriptors::tests::all_listeners_fit_below_the_ceiling",
+    "request --integration engines::pki_crl::expired_revocations_hide_no_others",
+    "request --integration features::audit::canaries_are_in_no_record",
+    "request --integration pipeline::long_lists::anomalies_and_incidents_cover",
+    "request --integration pipeline::long_lists::incident_covers_all_mounts",
+    "request --integration sys::continuous_backup::failing_destination_gets_a_bounded_queue",
+    "scan --lib scanner::tests::long_line_full_of_keywords",
+    "sim --lib run::tests::healing_waits_for_a_sync",
+    "smoke manual::commands_and_flags_exist",
+    "transport --integration contract::streams::quic::slow_reader",
+];
+/// The tests that need one of [`crate::install::INTEROP_PROGRAMS`].
+const INTEROP: &[&str] = &[
+    "chaos --integration agent::",
+    "system chart::",
+    "system generated_clients::",
+    "system go_client::",
+    "system hvac::",
+    "system kubernetes::secrets_reach_kubernetes",
+    "system migrate::",
+    "system oidc::browser_login_works_with_a_real_provider",
+    "system operating::vault_monitor_",
+    "system plugins::",
+    "system sdk::application_",
+    "system signing::cosign_",
+    "system snapshots::continuous::bucket_with_many_objects",
+    "system ui::",
+    "system vault::decisions::",
+    "system vault::routes::",
+    "system vault::terraform::",
 ];
 
-/// Whether `cargo xtask test` starts a test. One that turns out to need another program is left to CI too.
-pub(super) fn is_in_first_part(id: &str) -> bool {
-    let is_among = |starts: &[&str]| starts.iter().any(|start| id.starts_with(start));
-    !is_among(&WITH_CLUSTERS) || is_among(&MAIN_JOB)
+fn is_among(starts: &[&str], id: &str) -> bool {
+    starts.iter().any(|start| id.starts_with(start))
 }
 
-/// Fails if a renamed test has left one of the lists.
-pub(super) fn check_lists(all: &[Test]) -> Result<()> {
-    let ids: Vec<String> = all.iter().map(Test::id).collect();
-    for start in WITH_CLUSTERS.iter().chain(&MAIN_JOB) {
+fn target_name(id: &str) -> &str {
+    id.split(' ').next().unwrap_or_default()
+}
+
+/// Whether `cargo xtask test` starts a test, or compiles the target whose IDs start like this. A test that turns out to
+/// need another program is left to CI too.
+pub(super) fn is_in_first_part(id: &str) -> bool {
+    let is_listed = |starts: &&[&str]| is_among(starts, id);
+    !LEFT_NAMES.contains(&target_name(id)) && ![LEFT_TARGETS, SLOW, INTEROP].iter().any(is_listed)
+}
+
+/// Whether `cargo xtask ci --interop` runs a test.
+pub(super) fn is_interop(id: &str) -> bool {
+    is_among(INTEROP, id)
+}
+
+/// Whether it runs a test of the target whose IDs start like this.
+pub(super) fn has_interop(target: &str) -> bool {
+    INTEROP.iter().any(|start| start.starts_with(target))
+}
+
+/// Checks the lists against the IDs of all tests of the workspace.
+pub(super) fn check_lists(ids: &[String]) -> Result<()> {
+    for start in [LEFT_TARGETS, SLOW, INTEROP].concat() {
         let is_used = ids.iter().any(|id| id.starts_with(start));
         ensure!(
             is_used,
             "no test starts with `{start}`; correct it in {}",
+            file!()
+        );
+    }
+    check_shares(ids)
+}
+
+/// Fails unless the first part has most tests of every crate.
+fn check_shares(ids: &[String]) -> Result<()> {
+    let mut crates: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
+    for id in ids {
+        let (first, all) = crates.entry(target_name(id)).or_default();
+        *first += usize::from(is_in_first_part(id));
+        *all += 1;
+    }
+    for (name, (first, all)) in crates {
+        ensure!(
+            2 * first > all || LEFT_NAMES.contains(&name),
+            "`cargo xtask test` runs only {first} of the {all} tests of `{name}`; take some off the lists in {}",
             file!()
         );
     }
@@ -156,6 +216,26 @@ mod tests {
             program.set_modified(UNIX_EPOCH).unwrap();
             assert_eq!(rest().len(), all.len());
         }
-        assert!(check_lists(&all).is_err());
+    }
+
+    #[test]
+    fn renamed_test_and_crate_with_few_first_tests_are_found() {
+        let [left, first, system] =
+            ["store --lib a", "store --integration b", "system c"].map(str::to_owned);
+        let mut ids = vec![left, first.clone(), system];
+        let error = check_shares(&ids).unwrap_err().to_string();
+        assert!(error.contains("1 of the 2 tests of `store`"), "{error}");
+        ids.push(first);
+        check_shares(&ids).unwrap();
+        let error = check_lists(&ids).unwrap_err().to_string();
+        assert!(error.contains("no test starts with"), "{error}");
+    }
+
+    #[test]
+    fn target_is_compiled_for_the_parts_that_run_it() {
+        assert!(is_in_first_part("smoke ") && !has_interop("smoke "));
+        assert!(!is_in_first_part("system ") && has_interop("system "));
+        assert!(is_in_first_part("chaos --bin ") && !has_interop("chaos --bin "));
+        assert!(is_interop("system ui::a") && !is_interop("system rolling_upgrade::a"));
     }
 }

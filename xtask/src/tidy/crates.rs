@@ -19,7 +19,7 @@ const NOT_FOR_CLI: [&str; 2] = ["consensus", "store"];
 /// All that engines and auth methods can use. `contract` is their only way to stored state.
 const CONFINED: &str = "connectors contract hcl keys template totp types";
 /// Crates with a list of their own. The chaos harness also reads the databases of stopped nodes.
-const LISTED: [(&str, &str); 13] = [
+const LISTED: [(&str, &str); 14] = [
     ("auth", CONFINED),
     ("engines", CONFINED),
     ("benches", "client proto tests"),
@@ -34,6 +34,7 @@ const LISTED: [(&str, &str); 13] = [
     ("shim", "shim-layout"),
     ("shim-layout", ""),
     ("skip", ""),
+    ("smoke", ""),
     ("tests", "client ports proto skip"),
     ("xtask", ""),
 ];

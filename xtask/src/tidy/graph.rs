@@ -27,7 +27,7 @@ pub(super) fn check(places: &Places) -> Result<Vec<String>> {
     }
     let selected = tree(
         places,
-        &Workspace::read(places)?.select("holdfast-features"),
+        &Workspace::read(places)?.select(&["holdfast-features"]),
     )?;
     for differing in tree(places, "--workspace")?.difference(&selected) {
         errors.push(format!(

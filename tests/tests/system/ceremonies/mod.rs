@@ -7,7 +7,6 @@
 mod compromise;
 mod custody;
 mod model;
-mod shares;
 mod stolen_credentials;
 pub(crate) mod terminal;
 mod webhook;

@@ -2,12 +2,13 @@
 
 use super::deploy::{save, unseal};
 use crate::recipients::run;
-use crate::secrecy::files_containing;
 use crate::snapshots;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures::future::join_all;
-use holdfast_tests::{Browser, CHROMEDRIVER, Cluster, Http, are_installed, until};
+use holdfast_tests::{
+    Browser, CHROMEDRIVER, Cluster, Http, are_installed, files_containing, until,
+};
 use serde_json::{Value as Json, json};
 use std::time::Duration;
 use tempfile::TempDir;

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
 /// Commands that are not run: `start_cluster` replaces the first, and the second runs this test.
 const XTASK: [&str; 2] = ["cargo xtask up", "cargo xtask test"];
@@ -120,7 +120,7 @@ async fn follow(name: &str, with_curl: bool) {
             "text" => *excerpts.last_mut().expect("a command before its output") = text,
             // It must be part of the SDK's README, which a doctest compiles.
             "rust" => {
-                let compiled = include_str!("../../../crates/holdfast-client/README.md");
+                let compiled = include_str!("../../crates/holdfast-client/README.md");
                 assert!(
                     compiled.replace("\n    ", "\n").contains(&text),
                     "{name}: {text}"

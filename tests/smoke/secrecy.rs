@@ -1,32 +1,7 @@
 //! Tests that no secret is written to a disk or a log in plaintext.
 
-use holdfast_tests::Cluster;
+use holdfast_tests::{Cluster, files_below, files_containing};
 use serde_json::json;
-use std::path::{Path, PathBuf};
-
-fn files_below(dir: &Path, found: &mut Vec<PathBuf>) {
-    for entry in std::fs::read_dir(dir).expect("a directory") {
-        let path = entry.expect("an entry").path();
-        if path.is_dir() {
-            files_below(&path, found)
-        } else {
-            found.push(path)
-        }
-    }
-}
-
-/// Finds all files below the directory that contain the needle. Files may disappear while RocksDB runs.
-pub(crate) fn files_containing(dir: &Path, needle: &[u8]) -> Vec<PathBuf> {
-    let mut files = Vec::new();
-    files_below(dir, &mut files);
-    files
-        .into_iter()
-        .filter(|path| {
-            let bytes = std::fs::read(path).unwrap_or_default();
-            bytes.windows(needle.len()).any(|window| window == needle)
-        })
-        .collect()
-}
 
 /// One marker text for each kind of secret.
 const CANARIES: [&str; 7] = [
