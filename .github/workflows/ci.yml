@@ -5,62 +5,18 @@ on:
   push:
     branches: [main]
   pull_request:
-  workflow_call:
-    inputs:
-      name:
-        type: string
-        required: true
-      command:
-        type: string
-        required: true
 
 permissions:
   contents: read
 
 jobs:
-  run:
-    runs-on: ubuntu-24.04
-    # GitHub ends a job after 360 minutes. The command's own limit leaves time to upload the logs.
-    timeout-minutes: 355
-    container:
-      # `cargo xtask actions` checks that this is the workspace's `rust-version`.
-      image: rust:1.95.0-bookworm
-      # Tests create namespaces and mounts, and kill processes that must be reaped.
-      options: --privileged --init
-    env:
-      CARGO_INCREMENTAL: "0"
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          # The upgrade tests build the last release from the history.
-          fetch-depth: 0
-          persist-credentials: false
-      - uses: actions/setup-go@v6
-        with:
-          go-version: "1.23"
-          cache: false
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 20
-      - uses: mamba-org/setup-micromamba@v3
-        with:
-          init-shell: none
-      - name: Trust the clone, which belongs to the runner's user
-        run: |
-          git config --system --add safe.directory "$PWD"
-          git config --system --add safe.directory "$PWD/.git"
-      - name: ${{ inputs.command || '.ci/run' }}
-        run: sh -ec "$COMMAND"
-        env:
-          COMMAND: ${{ inputs.command || '.ci/run' }}
-          HOLDFAST_CI_IN_PLACE: "1"
-        timeout-minutes: 335
-      - uses: actions/upload-artifact@v5
-        if: failure()
-        with:
-          name: logs-${{ inputs.name || 'ci' }}
-          path: |
-            target/xtask-logs
-            target/failed-tests
-            target/chaos
-          retention-days: 14
+  ci:
+    uses: ./.github/workflows/job.yml
+    with:
+      name: ci
+      command: .ci/run
+  interop:
+    uses: ./.github/workflows/job.yml
+    with:
+      name: interop
+      command: .ci/run --interop

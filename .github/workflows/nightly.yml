@@ -28,7 +28,7 @@ jobs:
               first=$((GITHUB_RUN_NUMBER * 2000));
               cargo --locked xtask chaos --nightly --seeds "$first..$((first + 2000))" --minutes 90
     name: ${{ matrix.name }}
-    uses: ./.github/workflows/ci.yml
+    uses: ./.github/workflows/job.yml
     with:
       name: ${{ matrix.name }}
       command: ${{ matrix.command }}
