@@ -224,6 +224,7 @@ impl Ci {
             return results;
         }
         let mut beside = Self::new(&self.places);
+        beside.is_full = self.is_full;
         thread::scope(|scope| {
             let computed = scope.spawn(|| {
                 // On Linux, this concerns only this thread and the programs that it starts.
@@ -441,7 +442,7 @@ impl Ci {
     }
 
     fn sim(&mut self, progress: &mut Progress) -> Result<String> {
-        sim::ci(&self.simulator()?, progress)
+        sim::ci(&self.simulator()?, self.is_full, progress)
     }
 
     fn mutants(&mut self, progress: &mut Progress) -> Result<String> {

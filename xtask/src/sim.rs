@@ -23,13 +23,11 @@ pub(crate) const PROGRAM: &str = "holdfast-sim";
 const HOT_CRATES: [&str; 3] = ["holdfast-check", "holdfast-consensus", "holdfast-sim"];
 /// They have no debug assertions of their own, and those of the standard library hinder the optimizer.
 const HOT_SETTINGS: [&str; 2] = ["opt-level=2", "debug-assertions=false"];
-/// Seeds that CI runs.
-const SEEDS: &str = "0..50";
-/// Seeds that CI runs again in a second process, to check determinism. They are the last ones of the first run, so
-/// that the two processes have different histories.
-const SEEDS_TWICE: &str = "40..50";
-/// Seeds with read leases that CI runs, and those that it runs again.
-const LEASE_SEEDS: [&str; 2] = ["0..30", "25..30"];
+/// The seeds that CI runs, without and with read leases, and those that it runs again in a second process, to check
+/// determinism. These are the last ones of the first run, so that the two processes have different histories.
+const SEEDS: [[&str; 2]; 2] = [["0..20", "17..20"], ["0..10", "8..10"]];
+/// The same with `--full`.
+const SEEDS_FULL: [[&str; 2]; 2] = [["0..50", "40..50"], ["0..30", "25..30"]];
 /// Seeds within which a mutant must be found.
 const MUTANT_SEEDS: &str = "0..200";
 /// The simulator maps each number below this to a sample of the seeded bugs.
@@ -148,13 +146,11 @@ pub(crate) fn add_mutants(places: &Places) -> Result<Places> {
 }
 
 /// The CI step `sim`: runs seeds and checks determinism. Returns a note for the table.
-pub(crate) fn ci(program: &Path, progress: &mut Progress) -> Result<String> {
+pub(crate) fn ci(program: &Path, is_full: bool, progress: &mut Progress) -> Result<String> {
     ensure!(cfg!(tokio_unstable), NOT_DETERMINISTIC);
     let (mut seeds, mut virtual_ns, mut same) = (0, 0, 0);
-    for ([all, twice], flag) in [
-        ([SEEDS, SEEDS_TWICE], None),
-        (LEASE_SEEDS, Some("--read-leases")),
-    ] {
+    let ranges = if is_full { SEEDS_FULL } else { SEEDS };
+    for ([all, twice], flag) in ranges.into_iter().zip([None, Some("--read-leases")]) {
         let mut run = |seeds: &str| -> Result<Value> {
             let mut command = Command::new(program);
             command.args(["--seeds", seeds, "--traces", "--json"]);
