@@ -21,7 +21,7 @@ use crate::rocksdb::{self, Need};
 
 /// Time limit for a cargo command: four times that of the longest, a complete build from scratch.
 pub(crate) const LIMIT: Duration = Duration::from_hours(1);
-/// The same for a release build, which takes an hour on two cores.
+/// The same for a release build.
 const RELEASE_LIMIT: Duration = Duration::from_hours(3);
 /// Lets rustc's allocator use transparent huge pages, which saves 6 % of a large crate's time in a virtual machine.
 const MALLOC_CONF: &str = "thp:always,metadata_thp:always";
