@@ -45,7 +45,7 @@ impl Profile {
         })
     }
 
-    const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Dev => "dev",
             Self::Optimized => "optimized",

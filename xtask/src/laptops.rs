@@ -36,18 +36,23 @@ fn compile(places: &Places, target: &str, command: &mut Command) -> Result<()> {
 }
 
 /// Returns the path of the binary.
-pub(crate) fn build_for_windows(places: &Places, profile: &str) -> Result<PathBuf> {
+pub(crate) fn build_for_windows(places: &Places, profile: Profile) -> Result<PathBuf> {
     install(places, "mingw", &mut Progress::start(places, "MinGW"))?;
     let mut command = cargo::plain(places);
-    command.args(["build", "--profile", profile, &cargo::remap_option(places)?]);
+    command.args([
+        "build",
+        "--profile",
+        profile.name(),
+        &cargo::remap_option(places)?,
+    ]);
     compile(places, WINDOWS, &mut command)?;
-    let directory = places.target.join(WINDOWS).join(profile);
+    let directory = places.target.join(WINDOWS).join(profile.directory());
     Ok(directory.join("holdfast-cli.exe"))
 }
 
 /// Tests the archive of an unoptimized build under Wine, against a Linux server.
 pub(crate) fn test_windows(places: &Places) -> Result<()> {
-    let client = build_for_windows(places, "laptop")?;
+    let client = build_for_windows(places, Profile::Dev)?;
     let server = cargo::build_server(places, Profile::Dev)?;
     Progress::step(places, "wine", |progress| {
         install(places, "wine", progress)?;
@@ -66,7 +71,7 @@ pub(crate) fn lint(places: &Places) -> Result<()> {
         let mut command = cargo::plain(places);
         // The C code of dependencies needs Apple's SDK. A check links nothing, so it is not compiled.
         command.envs(["CC", "AR"].map(|tool| (format!("{tool}_{MACOS}"), "true")));
-        compile(places, target, command.args(["clippy", "--profile=laptop"]))?;
+        compile(places, target, command.arg("clippy"))?;
     }
     Ok(())
 }

@@ -139,7 +139,7 @@ pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
     let binary = match (binary, system) {
         (Some(binary), _) => binary,
         (None, System::Linux) => cargo::build_for_others(places)?,
-        (None, System::Windows) => laptops::build_for_windows(places, "release")?,
+        (None, System::Windows) => laptops::build_for_windows(places, cargo::Profile::Release)?,
         (None, System::MacOs) => bail!(
             "linking for macOS needs a Mac; run `cargo build --locked --release -p holdfast-cli` on one, and pass the \
              program with `--binary`"
