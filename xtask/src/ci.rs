@@ -110,6 +110,7 @@ struct Ended {
 /// Runs the chosen steps.
 pub(crate) fn run(places: &Places, mut args: Args) -> Result<()> {
     if args.flag("--list") {
+        args.finish()?;
         for (name, what, _) in STEPS {
             let when = if name == "interop" {
                 " (with --interop or --full)"
@@ -163,10 +164,17 @@ fn choose(args: &mut Args, is_full: bool) -> Result<Vec<Step>> {
     let steps = STEPS.into_iter();
     let steps = steps.skip_while(|(name, ..)| from.as_ref().is_some_and(|from| from != name));
     let is_chosen = |(name, ..): &Step| match only.as_slice() {
-        [] => is_full || !FULL.contains(name),
+        [] => is_full || !FULL.contains(name) || from.as_deref() == Some(name),
         only => only.iter().any(|only| only == name),
     };
-    Ok(steps.filter(is_chosen).collect())
+    let steps: Vec<Step> = steps.filter(is_chosen).collect();
+    if let Some(name) = only
+        .iter()
+        .find(|only| steps.iter().all(|(name, ..)| name != only))
+    {
+        bail!("`--from` leaves out the step `{name}`; pass only one of the two");
+    }
+    Ok(steps)
 }
 
 /// Runs a command that must succeed. Returns an empty note for the summary.
@@ -479,5 +487,8 @@ mod tests {
         let unknown = chosen("--only dance").unwrap_err();
         assert!(unknown.to_string().contains("dance"));
         assert!(chosen("--from").is_err());
+        assert_eq!(chosen("--from interop").unwrap()[..2], ["interop", "chaos"]);
+        assert!(chosen("--only fmt --from tidy").is_err());
+        assert!(chosen("--interop --from packages").is_err());
     }
 }

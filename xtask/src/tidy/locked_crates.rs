@@ -13,7 +13,7 @@ pub(super) fn check(files: &BTreeMap<String, String>) -> Option<String> {
     let mut recorded = 0;
     for (at, line) in lines(RECORD)
         .enumerate()
-        .filter(|(_, line)| !line.starts_with('#'))
+        .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
     {
         let number = line
             .trim()
@@ -52,7 +52,7 @@ mod tests {
                     .into(),
             )
         };
-        assert_eq!(check("# Comment\n2 TLS\n1 XML\n"), None);
+        assert_eq!(check("# Comment\n2 TLS\n1 XML\n\n"), None);
         for (record, error) in [
             ("2 TLS\n", "add the line `1 REASON`"),
             ("2 TLS\n1 \n", "txt:2: write a number"),
