@@ -82,13 +82,10 @@ async fn leader_loss_costs_no_write_and_no_event() {
     }
 }
 
-/// A program that cargo has built from an example; `None` if only this test was built.
+/// A program that cargo has built from an example. Without it, the test is skipped, but not in CI.
 fn example(name: &str) -> Option<PathBuf> {
     let built = binary().parent()?.join("examples").join(name);
-    if !built.exists() {
-        holdfast_skip::unsupported("the examples are not built; run `cargo test --workspace`");
-    }
-    built.exists().then_some(built)
+    holdfast_skip::are_installed(&[&built]).then_some(built)
 }
 
 fn run(program: &Path, cluster: &Cluster) -> Command {

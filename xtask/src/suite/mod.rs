@@ -20,12 +20,12 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::args::Args;
 use crate::cargo::{self, Profile};
-use crate::checkout;
 use crate::child::Progress;
 use crate::install::{INTEROP_PROGRAMS, PROGRAMS, install_all, install_for_test};
 use crate::places::Places;
 use crate::rocksdb::Need;
 use crate::workspace::{TargetKind, Workspace};
+use crate::{checkout, sources};
 use build::{BuiltTests, Test};
 pub(crate) use count::Count;
 use interruption::Interruption;
@@ -210,17 +210,23 @@ impl Suite {
             .collect()
     }
 
-    /// The file that says which tests passed in the first part, and the server that they used.
-    fn record(&self) -> (PathBuf, PathBuf) {
-        let server = self.places.built("holdfast", Profile::Dev);
-        (self.places.target.join("passed-tests"), server)
+    /// The file that says which tests passed in the first part, and the stamp of the server and of the repository's files,
+    /// some of which tests read when they run.
+    fn record(&self) -> Result<(PathBuf, u64)> {
+        let Places { root, target, .. } = &self.places;
+        let mut inputs: Vec<PathBuf> = sources::list(root)?
+            .iter()
+            .map(|it| root.join(it))
+            .collect();
+        inputs.push(self.places.built("holdfast", Profile::Dev));
+        Ok((target.join("passed-tests"), parts::stamp(&inputs)?))
     }
 
     /// Runs the tests that need no other program. Returns a note that says what is left.
     fn run_first_part(&self, count: &mut Count, progress: &mut Progress) -> Result<String> {
         let mut tests = self.tests(false);
         tests.retain(|test| parts::is_in_first_part(&test.id()));
-        let (file, server) = self.record();
+        let (file, inputs) = self.record()?;
         checkout::remove(&file)?;
         let mut variables = self.built.variables.clone();
         variables.push(("HOLDFAST_SELF_CONTAINED", "1".into()));
@@ -229,7 +235,7 @@ impl Suite {
             hide_programs(&self.places.target.join("hidden-programs"))?,
         ));
         let finished = self.run(tests, &variables, progress)?;
-        parts::record(&file, &finished, &server)?;
+        parts::record(&file, &finished, inputs)?;
         let ran = |it: &&Finished| matches!(it.verdict, Verdict::Passed | Verdict::Failed(_));
         finished.iter().filter(ran).for_each(|it| count.add(it));
         ensure!(
@@ -246,10 +252,11 @@ impl Suite {
         count: &mut Count,
         progress: &mut Progress,
     ) -> Result<String> {
-        let (mut tests, (file, server)) = (self.tests(false), self.record());
+        let (mut tests, (file, inputs)) = (self.tests(false), self.record()?);
         let all = tests.len();
+        let ignored = self.tests(true).len();
         tests.retain(|test| !parts::is_interop(&test.id()));
-        let rest = parts::second_part(&file, &tests, &server)?;
+        let rest = parts::second_part(&file, &tests, inputs)?;
         let (before, now, left) = (tests.len() - rest.len(), rest.len(), all - tests.len());
         count.passed += before;
         self.refused = INTEROP_PROGRAMS;
@@ -257,7 +264,7 @@ impl Suite {
         self.refused = &[];
         ended.map(|()| {
             format!(
-                "{now} of {all} tests; {before} passed in `test`, {left} are left to `--interop`"
+                "{now} of {all} tests; {before} passed in `test`, {left} are left to `--interop`; {ignored} more are ignored"
             )
         })
     }

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
@@ -127,36 +128,39 @@ fn check_shares(ids: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Identifies a test and the builds of its binary and of the server, so that a pass counts only for the same code.
-fn line(test: &Test, server: &Path) -> Result<String> {
-    let built = |path: &Path| {
-        let file = fs::metadata(path).with_context(|| format!("cannot read {}", path.display()))?;
-        anyhow::Ok(format!("{}.{}", file.mtime(), file.mtime_nsec()))
-    };
-    Ok(format!(
-        "{} {} {}\n",
-        test.id(),
-        built(&test.binary.path)?,
-        built(server)?
-    ))
+/// The names and modification times of files, as one number.
+pub(super) fn stamp<P: AsRef<Path>>(files: &[P]) -> Result<u64> {
+    let mut hasher = DefaultHasher::new();
+    for path in files.iter().map(AsRef::as_ref) {
+        let file = fs::symlink_metadata(path)
+            .with_context(|| format!("cannot read {}", path.display()))?;
+        (path, file.mtime(), file.mtime_nsec()).hash(&mut hasher);
+    }
+    Ok(hasher.finish())
+}
+
+/// Identifies a test, the build of its binary and the [`stamp`] of its other inputs. A pass counts only for the same ones.
+fn line(test: &Test, inputs: u64) -> Result<String> {
+    let binary = stamp(&[&test.binary.path])?;
+    Ok(format!("{} {binary} {inputs}\n", test.id()))
 }
 
 /// Writes down which tests passed in the first part.
-pub(super) fn record(file: &Path, finished: &[Finished], server: &Path) -> Result<()> {
+pub(super) fn record(file: &Path, finished: &[Finished], inputs: u64) -> Result<()> {
     let passed = finished.iter().filter(|it| it.verdict == Verdict::Passed);
     let lines: String = passed
-        .map(|it| line(&it.test, server))
+        .map(|it| line(&it.test, inputs))
         .collect::<Result<_>>()?;
     fs::write(file, lines).with_context(|| format!("cannot write {}", file.display()))
 }
 
 /// The tests that are not recorded as passed.
-pub(super) fn second_part(file: &Path, all: &[Test], server: &Path) -> Result<Vec<Test>> {
+pub(super) fn second_part(file: &Path, all: &[Test], inputs: u64) -> Result<Vec<Test>> {
     let recorded = fs::read_to_string(file).unwrap_or_default();
     let recorded: BTreeSet<&str> = recorded.split_inclusive('\n').collect();
     let mut rest = Vec::new();
     for test in all {
-        if !recorded.contains(&*line(test, server)?) {
+        if !recorded.contains(&*line(test, inputs)?) {
             rest.push(test.clone());
         }
     }
@@ -176,8 +180,8 @@ mod tests {
     #[test]
     fn second_part_is_all_that_did_not_pass_with_the_same_binaries() {
         let home = tempfile::tempdir().unwrap();
-        let [file, server, path] = ["record", "server", "tests"].map(|it| home.path().join(it));
-        let programs = [&server, &path].map(|it| File::create(it).unwrap());
+        let [file, input, path] = ["record", "input", "tests"].map(|it| home.path().join(it));
+        let programs = [&input, &path].map(|it| File::create(it).unwrap());
         let binary = Arc::new(TestBinary {
             name: "store".to_owned(),
             kind: TargetKind::Integration,
@@ -206,12 +210,12 @@ mod tests {
         });
         let finished: Vec<Finished> = finished.collect();
         let rest = || -> Vec<String> {
-            let rest = second_part(&file, &all, &server).unwrap();
+            let rest = second_part(&file, &all, stamp(&[&input]).unwrap()).unwrap();
             rest.into_iter().map(|test| test.name).collect()
         };
         assert_eq!(rest().len(), all.len());
         for program in programs {
-            record(&file, &finished, &server).unwrap();
+            record(&file, &finished, stamp(&[&input]).unwrap()).unwrap();
             assert_eq!(rest(), ["failed", "needs", "unsupported", "left"]);
             program.set_modified(UNIX_EPOCH).unwrap();
             assert_eq!(rest().len(), all.len());
