@@ -44,6 +44,27 @@ pub(crate) enum System {
     Windows,
 }
 
+impl System {
+    /// Checks what can be seen without running the program: how its file begins, and that it contains this version.
+    fn check_program(self, binary: &Path) -> Result<()> {
+        let (start, name): (&[u8], _) = match self {
+            Self::Linux => (b"\x7fELF", "Linux"),
+            Self::MacOs => (b"\xcf\xfa\xed\xfe\x0c\0\0\x01", laptops::MACOS),
+            Self::Windows => (b"MZ", "Windows"),
+        };
+        let shown = binary.display();
+        let bytes = fs::read(binary).with_context(|| format!("cannot read {shown}"))?;
+        ensure!(
+            bytes.starts_with(start)
+                && bytes
+                    .windows(VERSION.len())
+                    .any(|it| it == VERSION.as_bytes()),
+            "{shown} is not Holdfast {VERSION} for {name}; pass a binary of this commit"
+        );
+        Ok(())
+    }
+}
+
 /// The names of the artifacts.
 struct Names {
     /// As Debian and OCI name it.
@@ -184,7 +205,9 @@ pub(crate) fn make(
     fast: bool,
     system: System,
 ) -> Result<()> {
-    let binary = fs::canonicalize(binary).with_context(|| format!("no {}", binary.display()))?;
+    let binary =
+        fs::canonicalize(binary).with_context(|| format!("cannot find {}", binary.display()))?;
+    system.check_program(&binary)?;
     // The modes of directories must not depend on the user.
     rustix::process::umask(Mode::WGRP | Mode::WOTH);
     install(places, "packaging", progress)?;
@@ -298,7 +321,8 @@ impl Dist<'_> {
     /// Makes a ZIP archive with the CLI, under the name that the manual uses.
     fn for_windows(&mut self, binary: &Path, dependencies: &Dependencies) -> Result<()> {
         const PACK: &str = r#"x86_64-w64-mingw32-objcopy --strip-debug -I pei-x86-64 "$1" holdfast.exe &&
-            chmod 755 holdfast.exe && touch -d "@$SOURCE_DATE_EPOCH" * && zip -qX "$2" "$3" *"#;
+            chmod 755 holdfast.exe && find . -exec touch -d "@$SOURCE_DATE_EPOCH" {} + &&
+            find * -type f | sort | zip -qX "$2" "$3" -@"#;
         install(self.places, "mingw", self.progress)?;
         let stem = format!("holdfast_{VERSION}_windows_amd64");
         self.names.sbom = format!("{stem}.cdx.json");
@@ -313,23 +337,13 @@ impl Dist<'_> {
 
     /// Makes a tarball with the CLI, under the name that the manual uses.
     fn for_macos(&mut self, binary: &Path, dependencies: &Dependencies) -> Result<()> {
-        /// How a 64-bit Mach-O file for ARM begins.
-        const HEADER: [u8; 8] = [0xcf, 0xfa, 0xed, 0xfe, 0x0c, 0, 0, 1];
-        let program =
-            fs::read(binary).with_context(|| format!("cannot read {}", binary.display()))?;
-        ensure!(
-            program.starts_with(&HEADER),
-            "{} is not a program for {}",
-            binary.display(),
-            laptops::MACOS
-        );
         let stem = format!("holdfast_{VERSION}_macos_arm64");
         let tree = self.work.join(&stem);
         self.names.sbom = format!("{stem}.cdx.json");
         self.names.tarball = format!("{stem}.tar.gz");
         self.names.stem = stem;
         self.add_documents(&tree, dependencies)?;
-        fs::write(tree.join("holdfast"), program)?;
+        fs::copy(binary, tree.join("holdfast"))?;
         fs::set_permissions(tree.join("holdfast"), Permissions::from_mode(0o755))?;
         self.tarball()?;
         fs::remove_dir_all(&self.work)?;
@@ -367,4 +381,19 @@ pub(crate) fn write(file: &Path, text: &str) -> Result<()> {
     let folder = file.parent().map_or(Ok(()), fs::create_dir_all);
     let written = folder.and_then(|()| fs::write(file, text));
     written.with_context(|| format!("cannot write {}", file.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn program_of_another_system_or_version_is_refused() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, format!("MZ {VERSION}")).unwrap();
+        System::Windows.check_program(file.path()).unwrap();
+        assert!(System::MacOs.check_program(file.path()).is_err());
+        fs::write(&file, "MZ 0.1.0").unwrap();
+        assert!(System::Windows.check_program(file.path()).is_err());
+    }
 }
