@@ -45,8 +45,9 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - name: Cache RocksDB, the compiled dependencies, the last release and other programs
-        uses: actions/cache@v4
+      - name: Restore RocksDB, the compiled dependencies, the last release and other programs
+        id: cache
+        uses: actions/cache/restore@v4
         with:
           path: |
             /usr/local/cargo/registry/cache
@@ -55,6 +56,9 @@ jobs:
           key: >-
             ${{ inputs.name }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.cargo/config.toml', '.github/workflows/job.yml',
             'xtask/install.sh', 'xtask/last-release', 'tests/**/go.sum') }}
+          restore-keys: |
+            ${{ inputs.name }}-
+            ci-
       - name: Trust the clone, which belongs to the runner's user
         run: |
           git config --system --add safe.directory "$PWD"
@@ -70,6 +74,15 @@ jobs:
         run: |
           rm -f "$HOLDFAST_CACHE"/build/checkouts/*/root
           cargo --locked xtask help >/dev/null
+      # A repository's caches have 10 GB, so the nightly jobs only read that of `ci`.
+      - uses: actions/cache/save@v4
+        if: steps.cache.outputs.cache-hit != 'true' && github.ref == 'refs/heads/main' && (inputs.name == 'ci' || inputs.name == 'interop')
+        with:
+          path: |
+            /usr/local/cargo/registry/cache
+            /usr/local/cargo/registry/index
+            /var/cache/holdfast
+          key: ${{ steps.cache.outputs.cache-primary-key }}
       - uses: actions/upload-artifact@v5
         if: failure()
         with:

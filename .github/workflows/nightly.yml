@@ -21,6 +21,8 @@ jobs:
             command: cargo --locked xtask advisories
           - name: semver
             command: cargo --locked xtask semver
+          - name: windows
+            command: cargo --locked xtask windows
           # A part of the long run that fits a job, with new seeds each night.
           - name: long
             command: >-

@@ -5,6 +5,8 @@ name: Release
 on:
   push:
     tags: ["v*"]
+  # Builds the files, and makes no draft.
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -23,6 +25,7 @@ jobs:
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - run: cargo build --locked --release --package holdfast-cli
       - name: Check that the program runs, and has the version of the tag
+        if: github.event_name == 'push'
         run: target/release/holdfast-cli --version | grep -F " ${GITHUB_REF_NAME#v} "
       - uses: actions/upload-artifact@v5
         with:
@@ -64,6 +67,7 @@ jobs:
 
   draft:
     needs: package
+    if: github.event_name == 'push'
     runs-on: ubuntu-24.04
     permissions:
       contents: write
