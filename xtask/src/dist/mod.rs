@@ -215,7 +215,7 @@ pub(crate) fn make(
     let mut dist = Dist {
         names: Names::new()?,
         commit: Commit::read(places, progress)?,
-        level: if fast { 1 } else { 9 },
+        level: if fast { 1 } else { 6 },
         work: out.join("work"),
         places,
         progress,
