@@ -76,7 +76,7 @@ build)
   command -v "${cxx%% *}" >/dev/null || set -- g++
   if [ -z "${LIBCLANG_PATH:-}" ] &&
     [ -z "$(ls /usr/lib/llvm*/lib/libclang.so /usr/lib*/libclang.so* /usr/local/lib*/libclang.so* 2>/dev/null)" ]; then
-    # The compiler is a small addition, and builds the first RocksDB sooner.
+    # The compiler is a small addition, and builds RocksDB sooner.
     set -- "$@" libclang-dev clang
   fi
   [ $# -eq 0 ] || packages "$@"
@@ -265,8 +265,10 @@ release)
     git -C "$root" cat-file -e "$commit" || fail "this clone lacks commit $commit; run git fetch --unshallow"
     mkdir -p "$home/source"
     git -C "$root" archive "$commit" | tar -x -C "$home/source"
+    # It shares the compiled dependencies in the cache, and RocksDB if that has the same version.
+    ours=$(grep -A 1 '^name = "librocksdb-sys"' "$root/Cargo.lock")
     cd "$home/source"
-    # It shares the compiled dependencies in the cache.
+    [ "$(grep -A 1 '^name = "librocksdb-sys"' Cargo.lock)" = "$ours" ] || unset ROCKSDB_LIB_DIR
     CARGO_INCREMENTAL=0 cargo --locked xtask build
     cp target/debug/holdfast "$home/partial"
     mv "$home/partial" "$home/holdfast"

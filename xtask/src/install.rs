@@ -9,6 +9,7 @@ use anyhow::{Result, bail, ensure};
 
 use crate::child::Progress;
 use crate::places::Places;
+use crate::rocksdb::{self, Need};
 use crate::sdk;
 
 const LIMIT: Duration = Duration::from_mins(30);
@@ -63,6 +64,10 @@ pub(crate) fn install(places: &Places, what: &str, progress: &mut Progress) -> R
     let mut command = Command::new("sh");
     command.arg(places.root.join("xtask/install.sh")).arg(what);
     command.env("HOLDFAST_CACHE", &places.cache);
+    if what == "release" {
+        // Another archive would make cargo compile its dependents in the shared build directory again.
+        command.env("ROCKSDB_LIB_DIR", rocksdb::ensure(places, Need::Any)?);
+    }
     let log = format!("install-{}", what.rsplit('/').next().unwrap_or(what));
     let mut outcome = progress.run(&log, LIMIT, command.env(NO_APT, "1"))?;
     let may_use_apt = env::var_os(NO_APT).is_none_or(|value| value.is_empty());

@@ -5,10 +5,11 @@
 //! bindgen and LZ4, which the workspace compiles again.
 //!
 //! Invariants: an archive in the cache is complete, because it is moved there by one rename; the name of its directory
-//! contains everything that affects it; of two concurrent commands, one builds and the other waits.
+//! depends on everything that affects it; of two concurrent commands, one builds and the other waits.
 
 use std::env;
 use std::fs::{self, File};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -18,7 +19,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use crate::child::Progress;
+use crate::child::{Progress, capture};
 use crate::places::Places;
 use crate::{cargo, checkout};
 
@@ -28,6 +29,12 @@ const ARCHIVE: &str = "librocksdb.a";
 const SOURCE_LIST: &str = "rocksdb_lib_sources.txt";
 /// The crate has this file at its top.
 const GENERATED_SOURCE: &str = "util/build_version.cc";
+/// How the names of files start whose code Holdfast never reaches. If it did, linking would fail.
+const UNUSED_SOURCES: &str = "test_util/transaction tools/ utilities/agg_merge/ utilities/backup/ utilities/blob_db/ \
+    utilities/cache_dump utilities/option_change_migration/ utilities/persistent_cache/ utilities/secondary_index/ \
+    utilities/simulator_cache/ utilities/sorted_run_builder/ utilities/transactions/lock/ \
+    utilities/transactions/optimistic utilities/transactions/pessimistic utilities/transactions/transaction \
+    utilities/transactions/write";
 /// The version of the crate and the features for which its build script uses [`FLAGS`] on Linux.
 const FLAGS_ARE_FOR: &str = "0.19.0+11.8.1-bindgen-runtime+lz4";
 const FLAGS: &str = "-std=c++20 -w -fPIC -ffunction-sections -fdata-sections -include cstdint \
@@ -39,16 +46,16 @@ const COMPILE: &str = r#"
     ls *.cc | xargs -P "$1" -I FILE sh -c "$2 -c FILE && echo compiled FILE" && ${AR:-ar} crsD librocksdb.a *.o"#;
 /// The number of files that are compiled instead of RocksDB's 300. It decides what can be inlined, so it is the same on
 /// every machine.
-const GROUPS: usize = 16;
+const GROUPS: usize = 10;
 /// Without optimization, nearly all the time goes into what each group repeats. A group takes 2 GB of memory.
 const UNOPTIMIZED_GROUPS: usize = 2;
 /// Only against a hang.
 const LIMIT: Duration = Duration::from_hours(2);
-/// Prints target, kind and version of the C++ compiler: `x86_64-linux-gnu-gcc-12.2.0`.
+/// Prints the command of the C++ compiler, and then its version. Without `CXX`, that is clang if it finds the C++
+/// library, because it needs two thirds of GCC's time and half of its memory.
 const COMPILER: &str = r#"
-    cxx=${CXX:-c++}
-    case $($cxx --version) in *clang*) kind=clang ;; *) kind=gcc ;; esac
-    echo "$($cxx -dumpmachine)-$kind-$($cxx -dumpfullversion -dumpversion)""#;
+    if [ -z "$CXX" ] && clang++ -std=c++20 -fsyntax-only -include version -x c++ /dev/null; then CXX=clang++; fi
+    echo "${CXX:=c++}" && $CXX -dumpmachine && $CXX --version"#;
 
 /// Which archive a build accepts.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -78,9 +85,15 @@ pub(crate) fn ensure(places: &Places, need: Need) -> Result<PathBuf> {
          and set `FLAGS_ARE_FOR` to \"{version}-{features}\"",
         file!()
     );
-    let compiler = Command::new("sh").args(["-c", COMPILER]).output()?;
-    let compiler = String::from_utf8_lossy(&compiler.stdout);
-    let key = format!("{FLAGS_ARE_FOR}-{}-{processor}", compiler.trim());
+    let described = capture(Command::new("sh").args(["-c", COMPILER]))?;
+    let compiler = described.lines().next().unwrap_or_default();
+    let mut compile = format!("{compiler} {FLAGS}");
+    if cfg!(target_arch = "x86_64") {
+        compile += &format!(" -march={processor}");
+    }
+    let mut hasher = DefaultHasher::new();
+    (&described, &compile, UNUSED_SOURCES, GROUPS).hash(&mut hasher);
+    let key = format!("{version}-{:016x}", hasher.finish());
 
     let cache = places.cache.join("rocksdb");
     let mut library = cache.join(&key).join("lib");
@@ -101,7 +114,7 @@ pub(crate) fn ensure(places: &Places, need: Need) -> Result<PathBuf> {
     if !archive.exists() {
         let work = cache.join("build");
         checkout::remove(&work)?;
-        build(places, processor, need, &work)?;
+        build(places, &compile, need, &work)?;
         let moved = fs::rename(work.join(ARCHIVE), &archive);
         moved.with_context(|| format!("cannot write {}", archive.display()))?;
         checkout::remove(&work)?;
@@ -109,8 +122,8 @@ pub(crate) fn ensure(places: &Places, need: Need) -> Result<PathBuf> {
     Ok(library)
 }
 
-/// Compiles the archive in the new directory `work`.
-fn build(places: &Places, processor: &str, need: Need, work: &Path) -> Result<()> {
+/// Compiles the archive with this command, in the new directory `work`.
+fn build(places: &Places, compile: &str, need: Need, work: &Path) -> Result<()> {
     let (level, groups) = match need {
         // RocksDB's own level; the third would take longer and gain nothing measurable.
         Need::Optimised => ("2", GROUPS),
@@ -130,15 +143,7 @@ fn build(places: &Places, processor: &str, need: Need, work: &Path) -> Result<()
         fs::write(work.join(format!("group_{number:02}.cc")), text)?;
     }
 
-    let compiler = match env::var("CXX") {
-        Ok(chosen) => chosen,
-        Err(_) if need == Need::Any && has_clang() => "clang++".to_owned(),
-        Err(_) => "c++".to_owned(),
-    };
-    let mut compile = format!("{compiler} -O{level} {FLAGS}");
-    if cfg!(target_arch = "x86_64") {
-        compile += &format!(" -march={processor}");
-    }
+    let compile = format!("{compile} -O{level}");
     let jobs = match env::var("CARGO_BUILD_JOBS").map(|it| it.parse()) {
         Ok(Ok(jobs)) => jobs,
         _ => thread::available_parallelism()?,
@@ -147,13 +152,6 @@ fn build(places: &Places, processor: &str, need: Need, work: &Path) -> Result<()
     command.current_dir(work);
     command.args(["-c", COMPILE, "sh", &jobs.to_string(), &compile]);
     Progress::start(places, "compiling RocksDB, once").finish("rocksdb", LIMIT, &mut command)
-}
-
-/// Whether clang is installed and finds the C++ library. Without optimization, it needs 60 % of GCC's time.
-fn has_clang() -> bool {
-    let mut probe = Command::new("clang++");
-    probe.args("-std=c++20 -fsyntax-only -include chrono -x c++ /dev/null".split(' '));
-    probe.output().is_ok_and(|it| it.status.success())
 }
 
 /// Where cargo keeps the source of a crate.
@@ -169,9 +167,15 @@ fn crate_source<'a>(metadata: &'a Value, name: &str) -> Result<&'a Path> {
 ///
 /// Sources are dealt out in turn, so that the groups take about the same time.
 fn group_sources(list: &str, groups: usize) -> Vec<String> {
-    let sources = list.split_whitespace();
+    let is_needed = |name: &&str| {
+        *name != GENERATED_SOURCE
+            && !UNUSED_SOURCES
+                .split(' ')
+                .any(|start| name.starts_with(start))
+    };
+    let sources = list.split_whitespace().filter(is_needed);
     let mut texts = vec![String::new(); groups];
-    for (number, name) in sources.filter(|it| *it != GENERATED_SOURCE).enumerate() {
+    for (number, name) in sources.enumerate() {
         texts[number % groups] += &format!("#include \"{name}\"\n");
     }
     texts
@@ -198,7 +202,7 @@ mod tests {
     #[test]
     fn each_source_is_in_one_group() {
         let names: Vec<String> = (0..40).map(|index| format!("db/{index}.cc")).collect();
-        let list = format!("{}\n{GENERATED_SOURCE}\n", names.join("\n"));
+        let list = format!("{}\n{GENERATED_SOURCE}\ntools/a.cc\n", names.join("\n"));
         let groups = group_sources(&list, GROUPS);
         assert_eq!(groups.len(), GROUPS);
         let included = groups.concat();
