@@ -370,6 +370,7 @@ impl Suite {
             failures: &self.places.target.join("failed-tests"),
             variables,
             jobs: self.jobs,
+            times: &times,
             shows_output: self.shows_output,
             limit: runner::LIMIT,
             interrupted: interruption.flag(),
@@ -389,7 +390,7 @@ impl Suite {
     }
 }
 
-/// How many tests run at once.
+/// How many tests compute at once.
 fn jobs() -> Result<usize> {
     let jobs: NonZeroUsize = match env::var("RUST_TEST_THREADS") {
         Ok(text) => text

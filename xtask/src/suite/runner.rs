@@ -17,13 +17,15 @@ use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::build::Test;
-use super::order::contend;
+use super::order::PastTimes;
 use super::scratch::TestScratch;
 use crate::child::{self, Progress, duration};
 
 /// A test is killed after this time.
 pub(super) const LIMIT: Duration = Duration::from_mins(10);
 const POLL: Duration = Duration::from_millis(2);
+/// How many of the next tests are tried for a free place.
+const LOOKAHEAD: usize = 50;
 /// Cloud credential chains must not find this machine's identity, or ask a metadata service.
 const NO_CLOUD: [(&str, &str); 4] = [
     ("AWS_EC2_METADATA_DISABLED", "true"),
@@ -58,8 +60,9 @@ pub(super) struct Runner<'a> {
     /// Gets a directory with the logs of each failure.
     pub(super) failures: &'a Path,
     pub(super) variables: &'a [(&'static str, OsString)],
-    /// How many tests run at once.
+    /// How many tests compute at once.
     pub(super) jobs: usize,
+    pub(super) times: &'a PastTimes,
     /// Whether the output of a test that passes is printed too.
     pub(super) shows_output: bool,
     pub(super) limit: Duration,
@@ -78,10 +81,6 @@ impl Drop for Running {
         let _already_gone = kill_process_group(Pid::from_child(&self.process), Signal::KILL);
         let _status = self.process.wait();
     }
-}
-
-fn fits(test: &Test, running: &[Running]) -> bool {
-    !running.iter().any(|it| contend(&it.test.id(), &test.id()))
 }
 
 impl Runner<'_> {
@@ -103,13 +102,20 @@ impl Runner<'_> {
         let total = tests.len();
         let mut waiting = VecDeque::from(tests);
         let (mut running, mut finished) = (Vec::<Running>::new(), Vec::new());
+        // Only the end of a test makes room for another.
+        let mut started_after = None;
         while finished.len() < total {
             ensure!(!self.interrupted.load(Ordering::Relaxed), "interrupted");
-            while running.len() < self.jobs
-                && let Some(next) = waiting.iter().position(|test| fits(test, &running))
-                && let Some(test) = waiting.remove(next)
-            {
-                running.push(self.start(test)?);
+            if started_after != Some(finished.len()) {
+                started_after = Some(finished.len());
+                while let Some(next) = waiting
+                    .iter()
+                    .take(LOOKAHEAD)
+                    .position(|test| self.fits(test, &running))
+                    && let Some(test) = waiting.remove(next)
+                {
+                    running.push(self.start(test)?);
+                }
             }
             thread::sleep(POLL);
             for at in (0..running.len()).rev() {
@@ -128,6 +134,12 @@ impl Runner<'_> {
             });
         }
         Ok(finished)
+    }
+
+    fn fits(&self, test: &Test, running: &[Running]) -> bool {
+        let tests = running.iter().map(|it| &it.test).chain([test]);
+        self.times
+            .fit(&tests.map(Test::id).collect::<Vec<_>>(), self.jobs)
     }
 
     fn show_failure(&self, ended: &Running, output: &str) -> Result<()> {
@@ -264,6 +276,7 @@ mod tests {
             failures: home,
             variables: &[],
             jobs: 2,
+            times: &PastTimes::default(),
             shows_output: false,
             limit,
             interrupted: &AtomicBool::new(false),
