@@ -69,6 +69,7 @@ const INTEROP: &[&str] = &[
     "system sdk::application_",
     "system signing::cosign_",
     "system snapshots::continuous::bucket_with_many_objects",
+    "system sync::secrets_are_copied_to_kubernetes",
     "system ui::",
     "system vault::decisions::",
     "system vault::routes::",
