@@ -6,6 +6,7 @@
 
 pub mod aws;
 pub mod azure;
+pub mod buckets;
 pub mod entra;
 pub mod google;
 pub mod https;
