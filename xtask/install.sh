@@ -207,6 +207,16 @@ oidc-provider)
   fi
   echo "$home"
   ;;
+azurite)
+  # Microsoft's emulator of Azure Blob Storage. Later versions need Node 22.
+  node --eval "process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)" || fail "Node 20 or newer is not installed"
+  home=$HOLDFAST_CACHE/node/azurite@3.35.0
+  if [ ! -e "$home/complete" ]; then
+    npm install --ignore-scripts --no-audit --no-fund --prefix "$home" azurite@3.35.0
+    touch "$home/complete"
+  fi
+  echo "$home/node_modules/.bin/azurite-blob"
+  ;;
 js-linters)
   node --eval "process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)" || fail "Node 20 or newer is not installed"
   home=$HOLDFAST_CACHE/node/eslint@9.39.5-typescript@5.9.3

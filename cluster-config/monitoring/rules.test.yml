@@ -396,10 +396,36 @@ tests:
         eval_time: 85m
         exp_samples:
           - { labels: '{alertname="HoldfastContinuousBackupLag"}', value: 1 }
+  - name: HoldfastContinuousBackupStopped
+    interval: 1m
+    input_series:
+      - { series: 'holdfast_continuous_backup_lag_seconds{cluster="c", instance="a", schedule="main"}', values: '2x40 stale' }
+      - { series: 'holdfast_continuous_backup_gaps_total{cluster="c", instance="b", schedule="main"}', values: '0x90' }
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertname=~"HoldfastContinuous.*", alertstate="firing"})
+        eval_time: 25m
+        exp_samples: []
+      - expr: group by (alertname) (ALERTS{alertname=~"HoldfastContinuous.*", alertstate="firing"})
+        eval_time: 85m
+        exp_samples:
+          - { labels: '{alertname="HoldfastContinuousBackupStopped"}', value: 1 }
+  - name: HoldfastContinuousBackupDamaged
+    interval: 1m
+    input_series:
+      - { series: 'holdfast_continuous_backup_damaged{cluster="c", instance="a", schedule="main"}', values: '0x40 1x50' }
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertname=~"HoldfastContinuous.*", alertstate="firing"})
+        eval_time: 25m
+        exp_samples: []
+      - expr: group by (alertname) (ALERTS{alertname=~"HoldfastContinuous.*", alertstate="firing"})
+        eval_time: 85m
+        exp_samples:
+          - { labels: '{alertname="HoldfastContinuousBackupDamaged"}', value: 1 }
   - name: HoldfastContinuousBackupGap
     interval: 1m
     input_series:
       - { series: 'holdfast_continuous_backup_gaps_total{cluster="c", instance="a", schedule="main"}', values: '1x40 2x50' }
+      - { series: 'holdfast_continuous_backup_lag_seconds{cluster="c", instance="a", schedule="main"}', values: '2x90' }
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertname=~"HoldfastContinuous.*", alertstate="firing"})
         eval_time: 25m

@@ -268,6 +268,25 @@ groups:
         annotations:
           summary: "The continuous backup {{ $labels.schedule }} of {{ $labels.cluster }} lags by {{ $value | humanizeDuration }}"
           runbook: "docs/operations/runbooks.md#holdfastcontinuousbackuplag"
+      - alert: HoldfastContinuousBackupStopped
+        expr: >-
+          count by (cluster, schedule) (holdfast_continuous_backup_gaps_total)
+          unless count by (cluster, schedule) (holdfast_continuous_backup_lag_seconds)
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "No node of {{ $labels.cluster }} writes the continuous backup {{ $labels.schedule }}"
+          runbook: "docs/operations/runbooks.md#holdfastcontinuousbackupstopped"
+      - alert: HoldfastContinuousBackupDamaged
+        expr: >-
+          max by (cluster, schedule) (holdfast_continuous_backup_damaged) > 0
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "A file of the continuous backup {{ $labels.schedule }} of {{ $labels.cluster }} is lost or damaged"
+          runbook: "docs/operations/runbooks.md#holdfastcontinuousbackupdamaged"
       - alert: HoldfastContinuousBackupGap
         expr: >-
           max by (cluster, schedule) (increase(holdfast_continuous_backup_gaps_total[1h])) > 0

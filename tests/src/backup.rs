@@ -1,7 +1,7 @@
 //! Continuous backup of a cluster, and what a restore on new nodes has lost.
 
 use crate::cluster::STEP_MAX;
-use crate::{Cluster, Http, Keys, seaweed, try_until};
+use crate::{Cluster, Http, Keys, azurite, seaweed, try_until};
 use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use std::path::Path;
@@ -100,7 +100,16 @@ impl Cluster {
         command
             .args(["operator", "snapshot", "--json"])
             .args(args)
-            .envs(seaweed::CREDENTIALS);
+            .envs(seaweed::CREDENTIALS)
+            .envs([azurite::CREDENTIALS]);
+        let is_identity = |name: &std::ffi::OsStr| name == "GOOGLE_APPLICATION_CREDENTIALS";
+        command.envs(
+            self.nodes[0]
+                .variables
+                .iter()
+                .filter(|(name, _)| is_identity(name.as_ref()))
+                .cloned(),
+        );
         command
             .env("AWS_EC2_METADATA_DISABLED", "true")
             .env("HOLDFAST_ADDR", &self.nodes[0].api)

@@ -3,6 +3,7 @@
 //! It runs the `holdfast` binary with generated configuration files and sends HTTP requests. It does not use the server's
 //! internal crates. The tests of the whole system are in `tests/`.
 
+mod azurite;
 mod backup;
 mod browser;
 mod clients;
@@ -15,6 +16,7 @@ mod process;
 mod seaweed;
 mod wait;
 
+pub use azurite::Azurite;
 pub use backup::{AcknowledgedWrites, NumberedWriters};
 pub use browser::{Browser, CHROMEDRIVER};
 pub use clients::must_succeed;

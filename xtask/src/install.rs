@@ -18,7 +18,7 @@ const NO_APT: &str = "HOLDFAST_NO_APT";
 const APT_NEEDED: &str = "system packages are needed: ";
 
 /// Programs that tests find by a variable.
-const CLIENTS: [(&str, &str); 13] = [
+const CLIENTS: [(&str, &str); 14] = [
     ("actionlint", "HOLDFAST_ACTIONLINT"),
     ("clippy", "HOLDFAST_CLIPPY"),
     ("moto", "HOLDFAST_MOTO"),
@@ -28,6 +28,7 @@ const CLIENTS: [(&str, &str); 13] = [
     ("oidc-provider", "HOLDFAST_OIDC_PROVIDER"),
     ("kubernetes", "HOLDFAST_KUBERNETES"),
     ("seaweedfs", "HOLDFAST_SEAWEEDFS"),
+    ("azurite", "HOLDFAST_AZURITE"),
     ("cosign", "HOLDFAST_COSIGN"),
     ("vault", "HOLDFAST_VAULT"),
     ("terraform", "HOLDFAST_TERRAFORM"),
@@ -44,6 +45,7 @@ pub(crate) const PROGRAMS: &[&str] = &[
 ];
 /// What only the tests of `cargo xtask ci --interop` may ask for, because it takes long to install or to run.
 pub(crate) const INTEROP_PROGRAMS: &[&str] = &[
+    "HOLDFAST_AZURITE",
     "/usr/bin/chromedriver",
     "HOLDFAST_COSIGN",
     "HOLDFAST_GENERATED_CLIENTS",

@@ -31,8 +31,8 @@ pub use token::{
     Budget, Created, RestoredTokenSweep, Revoked, TOKEN_LEN, TokenRecord, authenticate,
     create_expiring_root_token, create_login_token, create_mount_root, create_namespace_root,
     create_root_token, create_root_token_as, create_wrapping_token,
-    delete_marked as delete_marked_tokens, expire as expire_token, find_wrapping_token,
-    wrapped_name,
+    delete_marked as delete_marked_tokens, expire as expire_token, extend_restored_lease,
+    find_wrapping_token, token_end_ms, wrapped_name,
 };
 
 use holdfast_barrier::{Txn, TxnError};

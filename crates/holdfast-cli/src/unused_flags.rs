@@ -3,7 +3,7 @@
 //! Scripts may pass them, so they cause a warning. A flag whose neglect would do harm is refused instead, as a conflict
 //! in its declaration.
 
-use Mode::{Always, OutsideS3, With, Without};
+use Mode::{Always, OutsideBucket, OutsideS3, With, Without};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
 
@@ -17,6 +17,8 @@ pub enum Mode {
     Without(&'static str),
     /// This one is not an S3 URL.
     OutsideS3(&'static str),
+    /// This one is not the URL of a bucket.
+    OutsideBucket(&'static str),
 }
 
 /// The end of a command's name, its flags, and the mode.
@@ -47,10 +49,16 @@ pub const UNUSED: &[(&str, &str, Mode)] = &[
     ("recover", "share key", With("dry_run")),
     ("rekey", "key named replace", With("status")),
     ("holdfast run", "prefix upper", Without("secret")),
-    ("schedule set", "region endpoint access_key", OutsideS3("to")),
-    ("snapshot inspect", "region endpoint", OutsideS3("file")),
-    ("snapshot restore", "region endpoint", OutsideS3("file")),
-    ("snapshot verify", "region endpoint", OutsideS3("file")),
+    ("schedule set", "region access_key", OutsideS3("to")),
+    ("schedule set", "endpoint", OutsideBucket("to")),
+    ("snapshot inspect", "region virtual_hosted", OutsideS3("file")),
+    ("snapshot inspect", "endpoint", OutsideBucket("file")),
+    ("snapshot list", "region virtual_hosted", OutsideS3("location")),
+    ("snapshot list", "endpoint", OutsideBucket("location")),
+    ("snapshot restore", "region virtual_hosted", OutsideS3("file")),
+    ("snapshot restore", "endpoint", OutsideBucket("file")),
+    ("snapshot verify", "region virtual_hosted", OutsideS3("file")),
+    ("snapshot verify", "endpoint", OutsideBucket("file")),
     ("webhook", "name", With("cert_file")),
 ];
 /// Commands that change local files or start programs, which `--output-curl-string` would not prevent.
@@ -80,6 +88,10 @@ pub(crate) fn check(root: &Command, mut matches: &ArgMatches) -> Result<Vec<Stri
         With(ids) => Some(format!("with {}", shown(ids.split(' ').find(is_set)?))),
         Without(ids) if ids.split(' ').any(|id| is_set(&id)) => None,
         Without(ids) => Some(format!("without {}", shown(ids.split(' ').next()?))),
+        OutsideBucket(id) => {
+            let url = matches.get_raw(id)?.next()?.to_string_lossy();
+            (!url.contains("://")).then(|| format!("unless {} is the URL of a bucket", shown(id)))
+        }
         OutsideS3(id) => {
             let url = matches.get_raw(id)?.next()?.to_string_lossy();
             (!url.starts_with("s3://")).then(|| format!("unless {} is an s3:// URL", shown(id)))

@@ -8,6 +8,7 @@
 pub mod acme;
 pub mod aws;
 pub mod azure;
+pub mod bucket;
 #[cfg(target_os = "linux")]
 pub mod database;
 pub mod dns;

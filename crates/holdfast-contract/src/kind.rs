@@ -10,7 +10,7 @@ use crate::lease::Lease;
 use crate::login::{Issuer, Login, TokenSettings};
 use crate::refusal::Refusal;
 use crate::route::{Operation, Route, Run};
-use crate::{Callback, MountTxn, RecordTopic, RouteFn, SysContext};
+use crate::{Callback, MountTxn, RecordTopic, RestoreEffect, RouteFn, SysContext};
 use holdfast_barrier::{FormatGate, TxnError};
 use std::time::Duration;
 
@@ -56,6 +56,11 @@ pub struct Kind {
     pub revived: Option<(&'static str, DeleteRevived)>,
     /// What its records are, by the first segment of their names, to say what a restore changes. Others are settings.
     pub topics: &'static [(&'static str, RecordTopic)],
+    /// For folders whose records can be revoked, replaced or disabled in place: what going back to an earlier one does.
+    pub meanings: &'static [(&'static str, RecordMeaning)],
+    /// For records that are named `FOLDER/NAME/NUMBER`, whose numbers must not be given twice: that folder, and the one in which
+    /// a restore leaves an empty record for the highest number that it has discarded.
+    pub numbered: Option<(&'static str, &'static str)>,
     /// The folders of records that only the end of a lease deletes. The copy of a mount has no leases, so it omits them.
     pub leased_folders: &'static [&'static str],
     /// Lists the roles that have credentials with a use limit.
@@ -115,6 +120,8 @@ impl Kind {
                 Class::Auth => LOGIN_TOPICS,
                 Class::Secret | Class::Builtin => &[],
             },
+            meanings: &[],
+            numbered: None,
             leased_folders: &[],
             limited_roles: None,
             jobs: &[],
@@ -195,6 +202,20 @@ impl Kind {
     #[must_use]
     pub const fn topics(mut self, topics: &'static [(&'static str, RecordTopic)]) -> Self {
         self.topics = topics;
+        self
+    }
+
+    /// Sets [`Kind::meanings`].
+    #[must_use]
+    pub const fn meanings(mut self, meanings: &'static [(&'static str, RecordMeaning)]) -> Self {
+        self.meanings = meanings;
+        self
+    }
+
+    /// Sets [`Kind::numbered`].
+    #[must_use]
+    pub const fn numbered(mut self, folder: &'static str, discarded: &'static str) -> Self {
+        self.numbered = Some((folder, discarded));
         self
     }
 
@@ -292,6 +313,11 @@ pub type ListRotations = fn(&mut Context<'_>) -> Result<Vec<RotationStatus>, Ref
 
 /// Lists the roles that have credentials with a use limit; if the flag is set, only credentials that lost history has ended.
 pub type LimitedRoles = fn(&mut Context<'_>, bool) -> Result<Vec<String>, Refusal>;
+
+/// Compares the earlier and the later content of a record, after its path within its folder. Returns what the earlier one
+/// undoes, each with its name; nothing for a mere change of settings, and `None` if a record does not decode.
+pub type RecordMeaning =
+    fn(&[String], &[u8], &[u8]) -> Option<Vec<(RecordTopic, RestoreEffect, String)>>;
 
 /// Deletes the credential at a path within its folder, if [`MountTxn::has_ended`] says so.
 pub type DeleteRevived = fn(&mut Context<'_>, &[String]) -> Result<(), Refusal>;

@@ -47,15 +47,15 @@ pub use holdfast_barrier::{
     Stored, Tally, TxnError,
 };
 pub use holdfast_keys::{KeyModules, NoModules};
-pub use holdfast_wire::undo::RecordTopic;
+pub use holdfast_wire::undo::{RecordTopic, RestoreEffect};
 pub use host::{Host, ManagedResults, ManagedTasks, NewHost, PluginEntry};
 pub use identity::{Alias, Group, Identity};
 pub use import::{Import, SysImport, described, described_with_dates};
 pub use inert::InertFields;
 pub use kind::{
     Class, CreateSecret, DeleteRevived, Job, JobFn, Kind, Kinds, LeaseHandlers, LimitedRoles,
-    ListRotations, LoginRole, NextSecrets, RenewLogin, Replacement, ResumeLogin, RotationStatus,
-    SecretAge, StoredSecret, StoredSecrets,
+    ListRotations, LoginRole, NextSecrets, RecordMeaning, RenewLogin, Replacement, ResumeLogin,
+    RotationStatus, SecretAge, StoredSecret, StoredSecrets,
 };
 pub use lease::{Lease, LeaseState, NewLease};
 pub use login::{

@@ -141,6 +141,7 @@ impl<'a> MountTxn<'a> {
         fn is_linearizable(&self) -> bool;
         fn supports(&self, gate: FormatGate) -> Result<bool, TxnError>;
         fn is_outbound_paused(&self) -> Result<bool, TxnError>;
+        fn has_carried(&self) -> Result<bool, TxnError>;
         fn restore_id(&self) -> RestoreId;
         fn may_have_lost_uses(&self, after_restore: RestoreId, created_ms: u64) -> bool;
     }

@@ -120,8 +120,11 @@ pub fn store(
     txn.store(&lease_name(namespace, &id), lease)
 }
 
-/// After a restore, a lease can have two owners, each on a line of its `token_key`.
-fn unlink(txn: &mut Txn, namespace: NamespaceId, lease: &Lease) -> Result<(), TxnError> {
+/// Deletes the links from the owners of a lease. After a restore, it can have two, each on a line of its `token_key`.
+///
+/// # Errors
+/// As [`load`].
+pub fn unlink(txn: &mut Txn, namespace: NamespaceId, lease: &Lease) -> Result<(), TxnError> {
     lease
         .token_key
         .lines()

@@ -218,4 +218,10 @@ impl FormatGate {
 
     /// Any write can have an idempotency key and a deadline.
     pub const ATTEMPT_MARKS: Self = Self::since(18);
+
+    /// A restore carries schedules, lease expiries and the numbers of transit key versions over, and retention keeps what
+    /// an earlier setting has promised.
+    pub const CARRIED_PROMISES: Self = Self::since(19);
+    /// Schedules can save to Azure Blob Storage and Google Cloud Storage, and S3 has more settings.
+    pub const MORE_OBJECT_STORES: Self = Self::since(19);
 }

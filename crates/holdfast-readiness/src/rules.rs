@@ -467,8 +467,12 @@ fn schedule(facts: &Facts, checked: &mut Checked, one: &ScheduleFacts) -> Fact<(
         checked.add(
             Weight::Advice,
             format!("Schedule {name} cannot delete its older snapshots ({warning})"),
-            "the bucket keeps more snapshots than the schedule says",
-            "raise --keep of the schedule to cover the bucket's retention period",
+            "the destination keeps more snapshots than the schedule says",
+            match warning {
+                _ if warning.starts_with("Object Lock") => "raise --keep of the schedule to cover the bucket's retention period",
+                _ if warning.starts_with("schedule ") => "give one of the two another folder or file_prefix",
+                _ => "allow the schedule to list and delete its files, or expire them with a lifecycle rule",
+            },
         );
     }
     let error = &status.last_snapshot_error;
@@ -535,7 +539,21 @@ fn schedule_fix(name: &str, error: &str) -> String {
     }
 }
 
-fn archive(checked: &mut Checked, one: &ScheduleFacts) {
+fn archive(facts: &Facts, checked: &mut Checked, one: &ScheduleFacts) {
+    let name = &one.name;
+    if let Some(damage) = one
+        .status
+        .archive_damage
+        .as_ref()
+        .filter(|text| !text.is_empty())
+    {
+        checked.add(
+            Weight::Serious,
+            format!("The continuous backup of schedule {name} is damaged ({damage})"),
+            "the points from there to the next base need that file",
+            format!("put the file back; if it is gone for good: holdfast delete sys/storage/raft/snapshot-auto/damage/{name}"),
+        );
+    }
     // `schedule` reports a pause, and a probe that is unknown.
     if one.config.continuous != Some(true) || is_schedule_paused(&one.status.last_snapshot_error) {
         return;
@@ -552,10 +570,15 @@ fn archive(checked: &mut Checked, one: &ScheduleFacts) {
         Ok(None) => return checked.skip("the node did not examine the continuous backup"),
         _ => return,
     };
-    let name = &one.name;
-    let fix = format!(
-        "repair the destination; if files are lost or damaged: holdfast operator snapshot schedule run {name}"
-    );
+    let fix = match facts.members.iter().flatten().find(|one| one.active_node) {
+        Some(leader) if leader.sealed == Some(true) => format!(
+            "only the leader writes it, and node {} is sealed: holdfast operator unseal",
+            leader.node_id
+        ),
+        _ => format!(
+            "repair the destination; if files are lost or damaged: holdfast operator snapshot schedule run {name}"
+        ),
+    };
     checked.add(
         Weight::Serious,
         format!("The continuous backup of schedule {name} {what}"),
@@ -578,7 +601,7 @@ fn schedules(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     }
     for one in schedules {
         schedule(facts, checked, one)?;
-        archive(checked, one);
+        archive(facts, checked, one);
     }
     if schedules
         .iter()

@@ -42,7 +42,7 @@ pub use cluster::snapshots::destination::{BackupDestination, DestinationResult};
 pub use core::Core;
 pub use features::quotas::RateState;
 pub use features::self_lockout::ProxyTrial;
-pub use holdfast_connectors::aws::s3::Lock as ObjectLock;
+pub use holdfast_connectors::bucket::Lock as ObjectLock;
 pub use holdfast_contract::{Compatibility, NamespaceLimits, NodeSettings};
 pub use pipeline::Answer;
 pub use seal::holders::webhook::HolderSettings;

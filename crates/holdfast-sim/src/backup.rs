@@ -15,7 +15,7 @@ use holdfast_types::RecordHeader;
 use holdfast_workload::{Exchange, Nodes as _, Request, Rng, Verb};
 use parking_lot::Mutex;
 use serde_json::json;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +30,8 @@ type Objects = BTreeMap<String, Vec<u8>>;
 /// The destination that all nodes share.
 pub(crate) struct SimulatedBucket {
     pub(crate) objects: Arc<Mutex<Objects>>,
+    /// The paths that were written, for whoever takes them out.
+    pub(crate) written: Arc<Mutex<BTreeSet<String>>>,
     faulty_until: Mutex<Instant>,
     rng: Rng,
 }
@@ -38,9 +40,14 @@ impl SimulatedBucket {
     pub(crate) fn new(seed: u64) -> Self {
         Self {
             objects: Arc::default(),
+            written: Arc::default(),
             faulty_until: Mutex::new(Instant::now()),
             rng: Rng::new(seed, "bucket"),
         }
+    }
+
+    pub(crate) fn fail_for(&self, time: Duration) {
+        *self.faulty_until.lock() = Instant::now() + time;
     }
 
     /// A faulty request is lost, loses its response, or is slow. It can take effect after its node has died.
@@ -70,7 +77,7 @@ impl SimulatedBucket {
         })
     }
 
-    fn catalog(&self) -> ArchiveCatalog {
+    pub(crate) fn catalog(&self) -> ArchiveCatalog {
         ArchiveCatalog::new(&self.objects.lock().keys().cloned().collect(), None)
     }
 
@@ -106,9 +113,16 @@ impl BackupDestination for SimulatedBucket {
         })
     }
 
+    fn read_back<'a>(&'a self, path: &'a str) -> DestinationResult<'a, Snapshot> {
+        Box::pin(async move {
+            Snapshot::check(&self.get_segment(path).await?[..]).map_err(|why| why.to_string())
+        })
+    }
+
     fn put_segment<'a>(&'a self, path: &'a str, file: &'a [u8]) -> DestinationResult<'a, ()> {
-        let file = file.to_vec();
-        self.request(path, |objects, path| {
+        let (file, written) = (file.to_vec(), Arc::clone(&self.written));
+        self.request(path, move |objects, path| {
+            written.lock().insert(path.clone());
             objects.insert(path, file);
             Some(())
         })
@@ -124,8 +138,13 @@ impl BackupDestination for SimulatedBucket {
         range: Range<&'a str>,
     ) -> DestinationResult<'a, Vec<String>> {
         let range = format!("{prefix}{}", range.start)..format!("{prefix}{}", range.end);
-        self.request(prefix, |objects, _| {
-            Some(objects.range(range).map(|(path, _)| path.clone()).collect())
+        // A real destination reports that as an error. It must not cost a backup even if one does not.
+        let is_cut = Instant::now() < *self.faulty_until.lock() && self.rng.percent(30);
+        let percent = if is_cut { self.rng.number(0..100) } else { 100 };
+        self.request(prefix, move |objects, _| {
+            let mut paths = Vec::from_iter(objects.range(range).map(|(path, _)| path.clone()));
+            paths.truncate(paths.len() * usize::try_from(percent).ok()? / 100);
+            Some(paths)
         })
     }
 
@@ -158,8 +177,10 @@ pub(crate) async fn run(cluster: Cluster) {
         keep_scheduled(&cluster, node).await;
         sleep(Duration::from_millis(rng.number(200..3000))).await;
         if rng.percent(20) {
-            *cluster.setup.bucket.faulty_until.lock() =
-                Instant::now() + Duration::from_millis(rng.number(500..6000));
+            cluster
+                .setup
+                .bucket
+                .fail_for(Duration::from_millis(rng.number(500..6000)));
             cluster.operator.count("backup-outage");
         } else if rng.percent(20) {
             cluster

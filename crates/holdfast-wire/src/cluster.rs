@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
+use std::fmt;
 
 /// An entry of `sys/audit`.
 #[derive(Debug, Serialize, Deserialize)]
@@ -95,6 +96,51 @@ pub struct ScheduleStatus {
     pub last_snapshot_predates_rekey: Option<bool>,
     /// Why the leader cannot write segments; empty if it can.
     pub archive_error: Option<String>,
+    /// A retained file that is lost or damaged; empty if the leader has found none.
+    pub archive_damage: Option<String>,
+    /// Until when files stay that the present retention does not cover.
+    pub retention_held_until: Option<String>,
+}
+
+/// The settings of a schedule that say how much history it keeps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+pub struct ScheduleRetention {
+    /// In seconds.
+    pub interval: u64,
+    pub retain: u32,
+    pub continuous: bool,
+}
+
+impl ScheduleRetention {
+    /// How far back its backups reach, in seconds.
+    #[must_use]
+    pub const fn period_s(self) -> u64 {
+        self.interval.saturating_mul(self.retain as u64)
+    }
+
+    /// What a change to the new settings deletes, as the predicate of a sentence; `None` if it deletes nothing.
+    #[must_use]
+    pub fn shortening(self, new: Self) -> Option<String> {
+        // Snapshots are counted, so a longer interval does not keep the existing ones.
+        let is_counted_down = !new.continuous && (self.continuous || new.retain < self.retain);
+        (is_counted_down || new.period_s() < self.period_s())
+            .then(|| format!("shortens the history from {self} to {new}"))
+    }
+}
+
+impl fmt::Display for ScheduleRetention {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let seconds = self.period_s();
+        let units = [(86_400, "days"), (3600, "hours"), (60, "minutes")];
+        let unit = units
+            .into_iter()
+            .find(|(size, _)| seconds.is_multiple_of(*size) && seconds > *size);
+        let (size, unit) = unit.unwrap_or((1, "seconds"));
+        match (self.continuous, seconds / size) {
+            (true, count) => write!(f, "every point of {count} {unit}"),
+            (false, count) => write!(f, "{} snapshot(s) in {count} {unit}", self.retain),
+        }
+    }
 }
 
 /// `sys/storage/raft/snapshot-auto/probe/NAME`.

@@ -60,6 +60,9 @@ pub struct MountResume {
     /// Transit key versions and CA keys that only another of these mounts has.
     pub lost_keys: Vec<String>,
     pub lost_key_count: usize,
+    /// Transit key versions and issuers that another of these mounts has disabled or deleted.
+    pub revived_keys: Option<Vec<String>>,
+    pub revived_key_count: Option<usize>,
 }
 
 /// `sys/restore/preview`.
@@ -79,6 +82,8 @@ pub struct RestorePreview {
     pub opens_old_state: bool,
     /// Whether the snapshot is from before a rotation of the CA or the audit key.
     pub predates_rotation: Option<bool>,
+    /// The number of leases that keep a later expiry than the snapshot's. `None` if the restore can carry nothing over.
+    pub renewed_leases: Option<usize>,
 }
 
 impl RestorePreview {
@@ -90,7 +95,10 @@ impl RestorePreview {
         let would_do = self.complete && only_full.is_empty();
         let all = [
             (!self.complete, "The comparison is incomplete: there are too many records or differences.".to_owned()),
-            (self.complete && self.differences.is_empty(), "Nothing that was compared differs.".to_owned()),
+            (self.complete && self.differences.is_empty() && self.renewed_leases <= Some(0), "Nothing that was compared differs.".to_owned()),
+            (self.renewed_leases > Some(0), format!("Leases that were renewed since keep their later expiry: {}.", self.renewed_leases.unwrap_or_default())),
+            (self.differences.iter().any(|one| (one.topic, one.effect) == (RecordTopic::Leases, RestoreEffect::Reverted)), "The reverted leases get their earlier expiry back. If that has passed, the unseal revokes their accounts.".to_owned()),
+            (self.renewed_leases.is_none(), "Snapshot schedules are rolled back with their retention, and transit may reuse the numbers of discarded key versions.".to_owned()),
             (true, "Not compared: audit devices, quotas, password policies, secrets sync, plugins, and deleted mounts that only the snapshot retains.".to_owned()),
             (would_do && !partial.is_empty(), format!("A partial restore would do, without an outage ({online}): {partial}")),
             (would_do && partial.is_empty() && !self.differences.is_empty(), "No mount or policy of the snapshot was deleted or changed, so a partial restore has nothing to bring back.".to_owned()),
@@ -209,14 +217,13 @@ impl RestoreDifference {
         use RecordTopic as Topic;
         use RestoreEffect::{Discarded, Reverted, Revived};
         Some(match (self.topic, self.effect) {
-            (Topic::KeyVersions | Topic::Keys, Discarded | Reverted)
-            | (Topic::TotpKeys, Discarded) => (
+            (Topic::KeyVersions | Topic::Keys | Topic::TotpKeys, Discarded | Reverted) => (
                 "other systems hold ciphertexts, certificates or codes of these keys",
                 "restore the mount from the before-restore file: holdfast operator snapshot restore FILE --mount PATH --to PATH (if the root key had changed since the snapshot, restore that file into a new cluster instead)",
             ),
             (Topic::KeyVersions | Topic::Keys, Revived) => (
-                "erased keys work again",
-                "if they were erased on purpose, delete or trim them again",
+                "erased or disabled keys work again",
+                "if that was intended, delete, trim or disable them again",
             ),
             (Topic::Revocations, Discarded | Reverted) => {
                 ("these certificates are valid again", "revoke them again")
@@ -237,7 +244,7 @@ impl RestoreDifference {
                 "access that was removed, and old passwords, may work again",
                 "repeat the deletions and changes that were intended",
             ),
-            (Topic::Settings, Reverted) if self.path.contains("auth/") => (
+            (Topic::Settings, Reverted | Revived) if self.path.contains("auth/") => (
                 "its roles may grant what was taken from them",
                 "review them",
             ),
@@ -252,6 +259,10 @@ impl RestoreDifference {
             (Topic::Leases, Discarded) => (
                 "nothing revokes their accounts",
                 "remove those accounts in the external system",
+            ),
+            (Topic::Leases, Reverted) => (
+                "their renewals are lost, so their accounts are revoked earlier than their clients expect",
+                "have those clients fetch new credentials",
             ),
             (Topic::LimitedRoles | Topic::Credentials, Discarded) => {
                 ("their clients cannot log in", "issue new ones")

@@ -57,6 +57,7 @@ const SLOW: &[&str] = &[
 /// The tests that need one of [`crate::install::INTEROP_PROGRAMS`].
 const INTEROP: &[&str] = &[
     "chaos --integration agent::",
+    "chaos --integration azurite::",
     "system chart::",
     "system generated_clients::",
     "system go_client::",
@@ -68,7 +69,8 @@ const INTEROP: &[&str] = &[
     "system plugins::",
     "system sdk::application_",
     "system signing::cosign_",
-    "system snapshots::continuous::bucket_with_many_objects",
+    "system snapshots::continuous::bucket_survives_an_outage",
+    "system snapshots::destinations::outside_store_",
     "system sync::secrets_are_copied_to_kubernetes",
     "system ui::",
     "system vault::decisions::",

@@ -22,7 +22,7 @@ const CONFINED: &str = "connectors contract hcl keys template totp types";
 const LISTED: [(&str, &str); 14] = [
     ("auth", CONFINED),
     ("engines", CONFINED),
-    ("benches", "client proto tests"),
+    ("benches", "client doubles proto tests"),
     (
         "chaos",
         "check client consensus gameday machine report shim-layout store tests types workload",

@@ -35,7 +35,7 @@ pub use create::{
 pub use expire::{delete_marked, expire};
 
 pub use record::TokenRecord;
-pub use restored::RestoredTokenSweep;
+pub use restored::{RestoredTokenSweep, extend_restored_lease, token_end_ms};
 pub use revoke::{Budget, Revoked};
 pub use text::TOKEN_LEN;
 

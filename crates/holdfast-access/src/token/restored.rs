@@ -8,7 +8,9 @@ use super::{
     Expiry, State, TokenRecord, is_anchor, load, revoke_later, token_name, tokens_name, validate,
 };
 use holdfast_barrier::{ScanGuard, Txn, TxnError};
+use holdfast_contract::Lease;
 use holdfast_lease::leases;
+use holdfast_types::NamespaceId;
 use std::sync::Arc;
 
 /// Number of tokens and leases that one transaction examines.
@@ -60,6 +62,54 @@ impl RestoredTokenSweep {
         }
         Ok(false)
     }
+}
+
+/// The token of a lease, unless a restore or a revocation has separated them.
+fn token_of(txn: &mut Txn, lease: &Lease) -> Result<Option<Arc<TokenRecord>>, TxnError> {
+    let key = &lease.token_key;
+    if key.is_empty() || is_anchor(key) {
+        return Ok(None);
+    }
+    load(txn, key)
+}
+
+/// When the token of a lease expires, or has expired. That revokes the lease.
+///
+/// # Errors
+/// When the state cannot be read.
+pub fn token_end_ms(txn: &mut Txn, lease: &Lease) -> Result<u64, TxnError> {
+    let Some(token) = token_of(txn, lease)? else {
+        return Ok(u64::MAX);
+    };
+    if token.state != State::Live {
+        return Ok(0);
+    }
+    heirs(txn, Arc::unwrap_or_clone(token)).map(|(_, end_ms)| end_ms)
+}
+
+/// Gives a restored lease the times that it had before the restore. Its token is older, and must not end it.
+///
+/// # Errors
+/// When the state cannot be read.
+pub fn extend_restored_lease(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    mut lease: Lease,
+    [expires_ms, last_ms]: [u64; 2],
+) -> Result<(), TxnError> {
+    if let Some(token) = token_of(txn, &lease)? {
+        let (heirs, _) = heirs(txn, Arc::unwrap_or_clone(token))?;
+        // The commit must verify that the anchor is not being deleted.
+        if let Some(heir) = heirs.last() {
+            load(txn, heir)?;
+        }
+        leases::unlink(txn, namespace, &lease)?;
+        lease.token_key = heirs.join("\n");
+    }
+    lease.last_ms = lease.last_ms.min(last_ms);
+    lease.expires_ms = expires_ms.min(lease.last_ms);
+    let due_ms = lease.expires_ms;
+    leases::store(txn, namespace, &mut lease, Some(due_ms))
 }
 
 /// What could revoke the leases of a valid token, and still must: its entity and its nearest anchor. Also returns when the

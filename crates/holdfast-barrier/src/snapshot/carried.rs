@@ -70,9 +70,18 @@ impl Txn {
         let Some((key, row)) = self.carried_row()? else {
             return Ok(None);
         };
-        let opened = unwrap_bytes(&key_of(&self.keys), &context(self.keys.cluster), &row.value);
         let replaces = row.written_at;
         self.system.push(Write::Delete(Delete { key, replaces }));
-        Ok(opened.ok())
+        self.peek_carried()
+    }
+
+    /// The same without deleting the row.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn peek_carried(&self) -> Result<Option<Zeroizing<Vec<u8>>>, TxnError> {
+        let (key, context) = (key_of(&self.keys), context(self.keys.cluster));
+        let row = self.carried_row()?;
+        Ok(row.and_then(|(_, row)| unwrap_bytes(&key, &context, &row.value).ok()))
     }
 }

@@ -81,6 +81,12 @@ impl SnapshotHeader {
         self.instance != [0; 16]
     }
 
+    /// Whether a restore can carry data of the running cluster over.
+    #[must_use]
+    pub const fn can_carry(&self) -> bool {
+        !self.recipient.is_empty()
+    }
+
     /// Twelve hexadecimal digits that identify the cluster, and differ between a cluster and its copies.
     #[must_use]
     pub fn fingerprint(&self) -> String {

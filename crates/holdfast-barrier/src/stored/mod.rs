@@ -31,6 +31,12 @@ pub trait Stored: Serialize + DeserializeOwned + Send + Sync + 'static {
             .then(|| postcard::from_bytes(bytes).ok())
             .flatten()
     }
+
+    /// Decodes the content of a record; `None` if it is invalid.
+    #[must_use]
+    fn from_record(bytes: &[u8]) -> Option<Self> {
+        decode(bytes)
+    }
 }
 
 /// The members that one version appended to a stored struct.

@@ -24,48 +24,15 @@ pub fn headers(key: &Key, scope: &Scope<'_>, body: &str) -> Vec<(&'static str, S
     headers_with(key, scope, body, Vec::new())
 }
 
-/// Like [`headers`], and also signs and returns `own`, whose names are in lower case.
+/// Like [`headers`], and also signs and returns `headers`, whose names are in lower case.
 #[must_use]
 pub fn headers_with(
     key: &Key,
     scope: &Scope<'_>,
     body: &str,
-    own: Vec<(&'static str, String)>,
-) -> Vec<(&'static str, String)> {
-    let body = HEXLOWER.encode(&Sha256::digest(body));
-    sign_request(key, scope, "POST\n/\n\n", &body, own)
-}
-
-/// A request for S3, as it is signed.
-pub struct Signed<'a> {
-    pub method: &'a str,
-    pub path: &'a str,
-    /// Encoded, with the names in order.
-    pub query: &'a str,
-    pub headers: &'a [(&'static str, String)],
-    /// SHA-256, hexadecimal.
-    pub body: String,
-}
-
-impl Signed<'_> {
-    /// All headers, with the signature.
-    #[must_use]
-    pub fn headers(self, key: &Key, scope: &Scope<'_>) -> Vec<(&'static str, String)> {
-        let start = format!("{}\n{}\n{}\n", self.method, self.path, self.query);
-        let mut headers = self.headers.to_vec();
-        headers.push(("x-amz-content-sha256", self.body.clone()));
-        sign_request(key, scope, &start, &self.body, headers)
-    }
-}
-
-/// Signs a request that has these headers. `start` is everything before them, `body` the hash of the body.
-fn sign_request(
-    key: &Key,
-    scope: &Scope<'_>,
-    start: &str,
-    body: &str,
     mut headers: Vec<(&'static str, String)>,
 ) -> Vec<(&'static str, String)> {
+    let body = HEXLOWER.encode(&Sha256::digest(body));
     let form = format_description!("[year][month][day]T[hour][minute][second]Z");
     let time = scope.time.format(form).unwrap_or_default();
     headers.push(("x-amz-date", time.clone()));
@@ -80,7 +47,7 @@ fn sign_request(
     signed.sort_unstable();
     let names: Vec<&str> = signed.iter().map(|(name, _)| *name).collect();
     let names = names.join(";");
-    let mut request = Zeroizing::new(start.to_owned());
+    let mut request = Zeroizing::new("POST\n/\n\n".to_owned());
     for (name, value) in signed {
         request.push_str(&format!("{name}:{value}\n"));
     }

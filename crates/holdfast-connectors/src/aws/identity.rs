@@ -15,7 +15,7 @@ pub fn enable_identity() {
 }
 
 /// The key that signs a request to `url`: the given one or, if that is empty, the process's.
-pub(super) async fn signing_key(given: &Key, service: &str, url: &Url) -> Result<Key, Error> {
+pub(crate) async fn signing_key(given: &Key, service: &str, url: &Url) -> Result<Key, Error> {
     match (given.id.is_empty(), given.secret.is_empty()) {
         (false, false) => return Ok(given.clone()),
         (true, true) => {}

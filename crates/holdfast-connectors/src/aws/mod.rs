@@ -1,13 +1,12 @@
-//! Manages users, temporary credentials and files of AWS.
+//! Manages users and temporary credentials of AWS.
 
 mod groups;
 mod iam;
-mod identity;
+pub(crate) mod identity;
 pub(crate) mod json;
-pub mod s3;
 mod secrets;
 mod sts;
-mod xml;
+pub(crate) mod xml;
 
 pub use holdfast_cloud::aws::{Key, region};
 pub use iam::{IamRole, NewUser};

@@ -39,7 +39,7 @@ pub(super) fn all(xml: &str, name: &str) -> Vec<String> {
 }
 
 /// The text of the first element with this name.
-pub(super) fn first(xml: &str, name: &str) -> Option<String> {
+pub(crate) fn first(xml: &str, name: &str) -> Option<String> {
     all(xml, name).into_iter().next()
 }
 

@@ -52,6 +52,7 @@ pub struct Cloud {
     graph: &'static str,
     management: &'static str,
     vault: &'static str,
+    blobs: &'static str,
 }
 
 /// The clouds, with the names that Azure's tools use.
@@ -63,6 +64,7 @@ const CLOUDS: [(&str, Cloud); 3] = [
             graph: "https://graph.microsoft.com",
             management: "https://management.azure.com",
             vault: "https://vault.azure.net",
+            blobs: "https://blob.core.windows.net",
         },
     ),
     (
@@ -72,6 +74,7 @@ const CLOUDS: [(&str, Cloud); 3] = [
             graph: "https://graph.microsoft.us",
             management: "https://management.usgovcloudapi.net",
             vault: "https://vault.usgovcloudapi.net",
+            blobs: "https://blob.core.usgovcloudapi.net",
         },
     ),
     (
@@ -81,6 +84,7 @@ const CLOUDS: [(&str, Cloud); 3] = [
             graph: "https://microsoftgraph.chinacloudapi.cn",
             management: "https://management.chinacloudapi.cn",
             vault: "https://vault.azure.cn",
+            blobs: "https://blob.core.chinacloudapi.cn",
         },
     ),
 ];
@@ -99,13 +103,27 @@ impl Cloud {
     /// The cloud of a vault with this address.
     #[must_use]
     pub fn of_vault(url: &str) -> Self {
+        Self::of_host(url, Self::vault_domain)
+    }
+
+    /// The cloud of a storage account with this address.
+    pub(crate) fn of_blobs(url: &str) -> Self {
+        Self::of_host(url, Self::blob_domain)
+    }
+
+    fn of_host(url: &str, domain: fn(&Self) -> &'static str) -> Self {
         let host = url.trim_end_matches('/');
         let is_in = |cloud: &Self| {
-            host.strip_suffix(cloud.vault_domain())
+            host.strip_suffix(domain(cloud))
                 .is_some_and(|rest| rest.ends_with('.'))
         };
         let mut clouds = CLOUDS.iter().map(|(_, cloud)| *cloud);
         clouds.find(is_in).unwrap_or(CLOUDS[0].1)
+    }
+
+    /// The DNS suffix of its storage accounts.
+    pub(crate) fn blob_domain(&self) -> &'static str {
+        self.blobs.trim_start_matches("https://")
     }
 
     /// The DNS suffix of its vaults.

@@ -1,6 +1,6 @@
 //! Access tokens: those of a client secret, those of this process's identity, and those that clients present.
 
-use super::{Tenant, escape, text};
+use super::{Cloud, Tenant, escape, text};
 use crate::documents::Document;
 use crate::http::{Error, Request, is_protected};
 use crate::jwt::{self, Claims, Keys};
@@ -34,6 +34,44 @@ fn is_of_cloud(audience: &str, url: &Url) -> bool {
     url.scheme() == "https"
         && is_bare
         && rest.is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+}
+
+/// `is_trusted` says whether the cloud itself serves `url`, to which the token will be sent.
+async fn token_of_chain(
+    wanted: &Wanted,
+    url: &Url,
+    is_trusted: bool,
+) -> Result<Arc<Expiring<Token>>, Error> {
+    let host = url.host_str().unwrap_or_default();
+    let failed = |why: &str| Error::Failed {
+        host: host.to_owned(),
+        why: why.to_owned(),
+    };
+    outbound::check_identity(host, is_trusted).map_err(failed)?;
+    let chain = CHAIN.get().ok_or_else(|| {
+        failed("there is no client secret, and this process has no Azure identity")
+    })?;
+    let token = chain.token(wanted).await;
+    token.map_err(|why| failed(&why.to_string()))
+}
+
+impl Cloud {
+    /// A token of the process for the storage account at `url`.
+    pub(crate) async fn storage_token(
+        &self,
+        url: &Url,
+        client_id: &str,
+        only_managed: bool,
+    ) -> Result<Arc<Expiring<Token>>, Error> {
+        let wanted = Wanted {
+            resource: "https://storage.azure.com".to_owned(),
+            authority: self.login,
+            client_id: client_id.to_owned(),
+            only_managed,
+            ..Wanted::default()
+        };
+        token_of_chain(&wanted, url, is_of_cloud(self.blobs, url)).await
+    }
 }
 
 impl Tenant {
@@ -72,17 +110,8 @@ impl Tenant {
     ) -> Result<Arc<Expiring<Token>>, Error> {
         let url = Url::parse(base).ok().filter(|_| is_protected(base));
         let url = url.ok_or(Error::Url)?;
-        let host = url.host_str().unwrap_or_default();
-        let failed = |why: &str| Error::Failed {
-            host: host.to_owned(),
-            why: why.to_owned(),
-        };
         // With its own CA, a mount would accept another server under the cloud's name.
         let is_trusted = is_of_cloud(audience, &url) && self.ca_pem.is_empty();
-        outbound::check_identity(host, is_trusted).map_err(failed)?;
-        let chain = CHAIN.get().ok_or_else(|| {
-            failed("there is no client secret, and this process has no Azure identity")
-        })?;
         let wanted = Wanted {
             resource: audience.to_owned(),
             authority: self.cloud.login,
@@ -90,8 +119,7 @@ impl Tenant {
             client_id: self.client_id.clone(),
             ..Wanted::default()
         };
-        let token = chain.token(&wanted).await;
-        token.map_err(|why| failed(&why.to_string()))
+        token_of_chain(&wanted, &url, is_trusted).await
     }
 
     /// The claims of a token that Entra ID has issued for this tenant; `None` for any other. The caller must check the

@@ -3,9 +3,11 @@
 use super::Key;
 use super::identity::{self, failed};
 use crate::http::{Error, Request, Response};
-use holdfast_cloud::google::Chain;
+use holdfast_cloud::Expiring;
+use holdfast_cloud::google::{Chain, Token};
 use reqwest::Method;
 use serde_json::Value as Json;
+use std::sync::Arc;
 
 /// The account with which this process authenticates, and where it reaches Google. Has no `Debug`.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -115,12 +117,15 @@ impl Client<'_> {
         self.send(Request::post(url).json(body).idempotent()).await
     }
 
+    pub(crate) async fn token(&self) -> Result<Arc<Expiring<Token>>, Error> {
+        match self.source {
+            Source::Key(key) => key.token(&self.account.ca_pem).await,
+            Source::Process(chain) => chain.token().await.map_err(failed),
+        }
+    }
+
     pub(super) async fn send(&self, request: Request) -> Result<Response, Error> {
-        let ca_pem = &self.account.ca_pem;
-        let token = match self.source {
-            Source::Key(key) => key.token(ca_pem).await?,
-            Source::Process(chain) => chain.token().await.map_err(failed)?,
-        };
+        let (ca_pem, token) = (&self.account.ca_pem, self.token().await?);
         let answer = Box::pin(request.trust(ca_pem).bearer(&token.secret).send()).await?;
         if answer.status == 401 {
             token.discard();

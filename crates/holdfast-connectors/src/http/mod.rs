@@ -34,7 +34,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 use std::error::Error as _;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use url::{Host, form_urlencoded};
 use zeroize::Zeroizing;
 
@@ -42,6 +42,8 @@ use zeroize::Zeroizing;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for a connection, so that a dead address leaves time for the next one.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The lowest rate at which a body is expected to be sent.
+const SLOW_BYTES_PER_S: u64 = 64 * 1024;
 /// Maximum size in bytes of the response to an outbound HTTP request, unless the integration sets
 /// its own limit.
 const ANSWER_BYTES_MAX: usize = 1024 * 1024;
@@ -134,6 +136,7 @@ pub struct Request {
     redirects: bool,
     repeat: Repeat,
     timeout: Duration,
+    silence_max: Option<Duration>,
     answer_bytes_max: usize,
 }
 
@@ -166,6 +169,7 @@ impl Request {
             redirects: false,
             repeat,
             timeout: TIMEOUT,
+            silence_max: None,
             answer_bytes_max: ANSWER_BYTES_MAX,
         }
     }
@@ -276,6 +280,13 @@ impl Request {
         self
     }
 
+    /// Gives up earlier if the answer does not begin or pauses for this time. Sending the body may take longer.
+    #[must_use]
+    pub(crate) const fn silence_max(mut self, time: Duration) -> Self {
+        self.silence_max = Some(time);
+        self
+    }
+
     /// Sets the size limit of the answer; 1 MiB by default.
     #[must_use]
     pub const fn answer_bytes_max(mut self, limit: usize) -> Self {
@@ -376,9 +387,22 @@ impl Request {
         if let Some(body) = &self.body {
             request = request.body(body.to_vec());
         }
-        let mut answer = request.send().await.map_err(failed)?;
+        let silent = |_| Error::Failed {
+            host: host.clone(),
+            why: "timed out".to_owned(),
+        };
+        // Without a limit of its own, the request's time limit comes first.
+        let silence = self.silence_max.unwrap_or(Duration::MAX);
+        let sent = self.body.as_ref().map_or(0, |body| body.len() as u64);
+        let limit = silence.saturating_add(Duration::from_secs(sent / SLOW_BYTES_PER_S));
+        let answer = timeout(limit, request.send()).await.map_err(silent)?;
+        let mut answer = answer.map_err(failed)?;
         let mut body = Zeroizing::new(Vec::new());
-        while let Some(chunk) = answer.chunk().await.map_err(failed)? {
+        while let Some(chunk) = timeout(silence, answer.chunk())
+            .await
+            .map_err(silent)?
+            .map_err(failed)?
+        {
             if body.len() + chunk.len() > self.answer_bytes_max {
                 let limit = self.answer_bytes_max;
                 return Err(Error::TooLarge { host, limit });
@@ -425,7 +449,7 @@ impl Response {
     }
 
     /// The first line of the error message, in the forms of OAuth and of the APIs of Google and Microsoft.
-    fn reason(&self) -> Option<String> {
+    pub(crate) fn reason(&self) -> Option<String> {
         let body = self.json::<Json>().ok()?;
         let error = &body["error"];
         let texts = [&error["message"], &body["error_description"], error];

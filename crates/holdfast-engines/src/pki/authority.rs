@@ -6,10 +6,12 @@
 use super::config::Urls;
 use super::keys::kind_of;
 use super::signing::SigningKey;
-use super::x509::{Signed, der, encoded, not_after_s, own_key_id};
+use super::x509::{Signed, der, encoded, not_after_s, own_key_id, serial_of};
 use crate::support::storage::Singleton;
 use der::{Decode, Encode};
-use holdfast_contract::{Appended, Context, FormatGate, Refusal, Stored};
+use holdfast_contract::{
+    Appended, Context, FormatGate, RecordTopic, Refusal, RestoreEffect, Stored,
+};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
@@ -60,6 +62,35 @@ impl Stored for Authority {
 }
 
 const AUTHORITY: Singleton<Authority> = Singleton::new("authority");
+
+/// Names the issuers that were revoked, deleted or disabled. See [`holdfast_contract::RecordMeaning`].
+pub(super) fn undone(
+    _: &[String],
+    then: &[u8],
+    now: &[u8],
+) -> Option<Vec<(RecordTopic, RestoreEffect, String)>> {
+    let (then, now) = (Authority::from_record(then)?, Authority::from_record(now)?);
+    let mut undone = Vec::new();
+    for old in &then.issuers {
+        let new = now.issuers.iter().find(|new| new.id == old.id);
+        let named = if old.name.is_empty() {
+            &old.id
+        } else {
+            &old.name
+        };
+        if old.revoked_ms == 0 && new.is_some_and(|new| new.revoked_ms > 0) {
+            let name = format!("{} (the CA {named})", serial_of(&old.parsed().ok()?));
+            undone.push((RecordTopic::Revocations, RestoreEffect::Discarded, name));
+        } else if !old.key.is_empty() && old.may(ISSUE) && !new.is_some_and(|new| new.may(ISSUE)) {
+            undone.push((
+                RecordTopic::Keys,
+                RestoreEffect::Revived,
+                format!("the CA {named}"),
+            ));
+        }
+    }
+    Some(undone)
+}
 
 /// What is known of a private key without reading it.
 #[derive(Clone, Serialize, Deserialize)]

@@ -71,6 +71,7 @@ pub(crate) static PKI: Kind = Kind::new(
 )
 .topics(&[
     ("key", RecordTopic::Keys),
+    ("managed", RecordTopic::Keys),
     ("revoked", RecordTopic::Revocations),
     ("cert", RecordTopic::Certificates),
     ("crl", RecordTopic::Bookkeeping),
@@ -78,6 +79,7 @@ pub(crate) static PKI: Kind = Kind::new(
     ("unpublished", RecordTopic::Bookkeeping),
     ("tidy", RecordTopic::Bookkeeping),
 ])
+.meanings(&[("authority", authority::undone)])
 .leases(&revoke::LEASES)
 .imports(&[import::IMPORTS, acme::IMPORTS])
 .jobs(&[Job {

@@ -4,6 +4,7 @@ use super::cipher::Cipher;
 use super::key::{
     self, Algorithm, Event, KEYS, Key, Material, Secret, Version, check_name, go_ed25519_key,
 };
+use super::lost;
 use super::manage::{self, SHOWN_MAX};
 use super::{decimal, rotation};
 use data_encoding::BASE64;
@@ -134,6 +135,10 @@ fn entries(ctx: &mut Context<'_>, name: &str, key: &Key) -> Result<(Object, Vec<
     // The position in the archive is the version, minus the lowest one that is available.
     let mut archive = vec![entry(None)?; usize::from(key.min_available == 0)];
     for number in key.oldest..=key.latest {
+        if lost::is_gap(ctx, name, number)? {
+            archive.push(entry(None)?);
+            continue;
+        }
         let mut entry = entry(Some(&*key::version(ctx, name, number)?))?;
         if number <= key.convergent_2_until {
             entry["convergent_version"] = 2.into();
@@ -249,6 +254,7 @@ pub(super) fn restore(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
     }
     let archive = parsed["archived_keys"]["keys"].as_array();
     let (mut versions, mut reply) = (Vec::new(), Reply::none());
+    let (gap, mut last_gap) = (entry(None)?, None);
     for number in key.oldest..=key.latest {
         let archived = archive.and_then(|archive| {
             let position = usize::try_from(number - key.min_available).ok()?;
@@ -256,6 +262,10 @@ pub(super) fn restore(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
         });
         let stored = policy["keys"].get(number.to_string()).or(archived);
         let stored = stored.ok_or_else(invalid)?;
+        if number < key.latest && *stored == gap {
+            last_gap = Some(number);
+            continue;
+        }
         if key.convergent && policy["convergent_version"] == 2 && stored["convergent_version"] != 3
         {
             key.convergent_2_until = number;
@@ -287,6 +297,9 @@ pub(super) fn restore(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refus
         let place = key::versions(ctx, name).with(number.to_string());
         ctx.txn.store(&place, version)?;
     }
+    last_gap
+        .map(|number| lost::note(ctx, name, number))
+        .transpose()?;
     key.restore = Some(rotation::event(ctx, &key));
     rotation::schedule(ctx, name, &mut key, created_ms)?;
     KEYS.store(ctx, name, &key)?;

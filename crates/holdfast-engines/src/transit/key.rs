@@ -438,9 +438,15 @@ pub(super) fn version(
     name: &str,
     version: u32,
 ) -> Result<Arc<Version>, Refusal> {
-    let name = versions(ctx, name).with(version.to_string());
-    let found = ctx.txn.load(&name)?;
-    found.ok_or_else(|| Refusal::Invalid("no such key version".to_owned()))
+    let record = versions(ctx, name).with(version.to_string());
+    let text = match ctx.txn.load(&record)? {
+        Some(found) => return Ok(found),
+        None if super::lost::is_gap(ctx, name, version)? => {
+            "no such key version: a restore has discarded it"
+        }
+        None => "no such key version",
+    };
+    Err(Refusal::Invalid(text.to_owned()))
 }
 
 #[cfg(test)]

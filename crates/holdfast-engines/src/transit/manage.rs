@@ -256,7 +256,7 @@ pub(super) fn describe(
         }
     }
     let mut versions = Object::new();
-    for number in shown(key) {
+    for number in super::lost::without_gaps(ctx, name, shown(key))? {
         let shown = describe_version(ctx, name, key, number, context)?;
         versions.insert(number.to_string(), shown);
     }

@@ -25,6 +25,7 @@ mod encrypt;
 mod export;
 mod import;
 mod key;
+mod lost;
 mod manage;
 mod managed;
 mod migration;
@@ -48,7 +49,10 @@ pub(crate) static TRANSIT: Kind = Kind::new(
 .topics(&[
     ("version", RecordTopic::KeyVersions),
     ("rotation", RecordTopic::Bookkeeping),
+    (lost::FOLDER, RecordTopic::Bookkeeping),
 ])
+.meanings(&[("key", lost::disabled), ("version", lost::replaced)])
+.numbered("version", lost::FOLDER)
 .imports(&[migration::IMPORTS])
 .jobs(rotation::JOBS)
 .rotations(rotation::list);

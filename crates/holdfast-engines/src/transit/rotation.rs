@@ -89,7 +89,7 @@ pub(super) fn add_version(
         hmac,
         certificate_chain: Vec::new(),
     };
-    key.latest += 1;
+    key.latest = super::lost::next_number(ctx, name, key)?;
     let place = key::versions(ctx, name).with(key.latest.to_string());
     ctx.txn.store(&place, &version)?;
     schedule(ctx, name, key, version.created_ms)?;

@@ -250,6 +250,10 @@ fn handle_due_entries(
     tasks: &mut Vec<(Task, Tenant)>,
     last: &mut Vec<u8>,
 ) -> Result<bool, Refusal> {
+    // The restore has not yet brought back the later expiry of renewed leases.
+    if txn.has_carried()? {
+        return Ok(false);
+    }
     let now_ms = txn.now_ms();
     let mut budget = Budget::of(DUE_AT_ONCE);
     let mut records = RECORDS_AT_ONCE;

@@ -3,11 +3,14 @@
 //! Two such mounts have the same CA keys and manage the same external accounts, so only one runs unless an operator insists.
 
 use holdfast_barrier::{Name, ScanGuard, Stored, Txn, TxnError};
-use holdfast_contract::{MountEntry, Namespace, mounts, namespaces};
+use holdfast_contract::{
+    MountEntry, Namespace, RecordMeaning, RecordTopic, RestoreEffect, mounts, namespaces,
+};
 use holdfast_types::{Class, MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use zeroize::Zeroizing;
 
 #[derive(Serialize, Deserialize)]
 struct ListedCopy {
@@ -134,4 +137,17 @@ pub(crate) fn paused(txn: &mut Txn) -> Result<Vec<String>, TxnError> {
     }
     paths.sort_unstable();
     Ok(paths)
+}
+
+/// What an earlier record undoes of a later one.
+pub(crate) fn undone(
+    meaning: RecordMeaning,
+    path: &[String],
+    then: Option<Zeroizing<Vec<u8>>>,
+    now: Option<Zeroizing<Vec<u8>>>,
+) -> Result<Vec<(RecordTopic, RestoreEffect, String)>, TxnError> {
+    match then.zip(now).filter(|(then, now)| then != now) {
+        Some((then, now)) => meaning(path, &then, &now).ok_or(TxnError::Corrupt("value")),
+        None => Ok(Vec::new()),
+    }
 }

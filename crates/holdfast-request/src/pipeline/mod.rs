@@ -36,6 +36,7 @@ mod steps;
 use crate::base::metrics::{self, Counted};
 use crate::base::request::Request;
 use crate::base::transactions::Attempts;
+use crate::cluster::members::carried;
 use crate::core::Core;
 use actions::NodeRoute;
 use audit::{Recorded, Trail};
@@ -410,6 +411,14 @@ impl Core {
         let (txn, has_leader) = match self.base.begin_attempt(attempts).await {
             Err(Refusal::Unavailable(_)) if state.local_state == LocalState::WithoutLeader => {
                 (self.base.begin(Freshness::Stale, left).await?, false)
+            }
+            Ok(txn) if carried::is_awaited(&txn) => {
+                drop(txn);
+                Box::pin(carried::wait(&self.base)).await;
+                (
+                    self.base.begin(attempts.fresh, attempts.left()).await?,
+                    true,
+                )
             }
             begun => (begun?, true),
         };

@@ -410,6 +410,14 @@ fn stored(sheet: &mut Sheet, barrier: &Barrier) {
             .clone()
             .filter_map(|one| Some((label("schedule", &one.schedule), seconds(one.lag_ms?)))),
     );
+    sheet.numbers(
+        "continuous_backup_damaged",
+        "1 if the leader has found a retained file of a continuous backup lost or damaged",
+        None,
+        archives
+            .clone()
+            .map(|one| (label("schedule", &one.schedule), one.is_damaged.into())),
+    );
     let help = "Number of times that a continuous backup could not continue, and began again with a new base snapshot";
     sheet.counters(
         "continuous_backup_gaps",

@@ -110,7 +110,10 @@ fn unused_flags_exist() {
     for (end, flags, mode) in UNUSED {
         let others = match mode {
             Mode::Always => flags,
-            Mode::With(ids) | Mode::Without(ids) | Mode::OutsideS3(ids) => ids,
+            Mode::With(ids)
+            | Mode::Without(ids)
+            | Mode::OutsideS3(ids)
+            | Mode::OutsideBucket(ids) => ids,
         };
         let (_, command) = all.iter().find(|(path, _)| path.ends_with(end)).expect(end);
         for id in flags.split(' ').chain(others.split(' ')) {

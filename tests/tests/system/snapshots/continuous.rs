@@ -4,17 +4,16 @@
 
 use crate::recover::recover;
 use holdfast_tests::{Cluster, Seaweed, client_program, eventually, until};
-use reqwest::Method;
 use serde_json::{Value as Json, json};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const SCHEDULE: &str = "sys/storage/raft/snapshot-auto";
+pub(super) const SCHEDULE: &str = "sys/storage/raft/snapshot-auto";
 const PATIENCE: std::time::Duration = std::time::Duration::from_secs(120);
 const CANARY: &str = "canary-of-the-archive";
 
 /// Writes and archives a value. Returns the log index of the write.
-async fn put(cluster: &Cluster, value: u64) -> String {
+pub(super) async fn put(cluster: &Cluster, value: u64) -> String {
     let written = cluster
         .root(1)
         .post(
@@ -27,7 +26,7 @@ async fn put(cluster: &Cluster, value: u64) -> String {
     written.index().unwrap().to_string()
 }
 
-async fn value(cluster: &Cluster, mount: &str) -> Json {
+pub(super) async fn value(cluster: &Cluster, mount: &str) -> Json {
     cluster
         .root(1)
         .get(&format!("{mount}/data/{CANARY}"))
@@ -36,7 +35,7 @@ async fn value(cluster: &Cluster, mount: &str) -> Json {
         .take()
 }
 
-async fn status(cluster: &Cluster) -> Json {
+pub(super) async fn status(cluster: &Cluster) -> Json {
     cluster
         .root(1)
         .get(&format!("{SCHEDULE}/status/main"))
@@ -45,7 +44,7 @@ async fn status(cluster: &Cluster) -> Json {
         .take()
 }
 
-async fn assert_refused(cluster: &Cluster, args: &[&str], texts: &[&str]) {
+pub(super) async fn assert_refused(cluster: &Cluster, args: &[&str], texts: &[&str]) {
     let why = cluster.snapshot(args).await.unwrap_err().to_string();
     assert!(texts.iter().all(|text| why.contains(text)), "{why}");
 }
@@ -77,7 +76,7 @@ async fn change_leader(cluster: &Cluster) {
 }
 
 /// Restores the latest state on a new node.
-async fn recovered(lost: &Cluster, source: &[&str]) -> Cluster {
+pub(super) async fn recovered(lost: &Cluster, source: &[&str]) -> Cluster {
     let mut new = new_cluster().await;
     new.snapshot(&[&["restore", "--at=latest", "--yes"], source].concat())
         .await
@@ -307,39 +306,8 @@ async fn missing_and_forged_segments_change_nothing() {
     assert_eq!(value(&new, "secret").await, 1);
 }
 
-/// Names beside a base that retention must delete, and must keep.
-fn old_objects(base: &Json) -> (Vec<String>, [String; 4]) {
-    let (_, own) = base
-        .as_str()
-        .unwrap()
-        .trim_end_matches(".snap")
-        .rsplit_once('-')
-        .unwrap();
-    let snapshot = |year| format!("prod/holdfast-main-{year}0101T000000Z-1-{own}.snap");
-    let segment = |cluster: &str, year, n: u64| {
-        format!(
-            "prod/holdfast-main.{cluster}/{year}0101T000000Z-{n}-{}-1-{:016}-{:016}.seg",
-            n + 1,
-            1,
-            1
-        )
-    };
-    // The base of 2021 is the last one before the retention window, which needs it.
-    let kept = [
-        snapshot(2021),
-        segment(own, 2021, 1),
-        segment("another", 2020, 1),
-        format!("prod/holdfast-main.{own}/1.txt"),
-    ];
-    let outdated: Vec<_> = (0..1100)
-        .map(|n| segment(own, 2020, n))
-        .chain([snapshot(2020)])
-        .collect();
-    (outdated, kept)
-}
-
 #[tokio::test]
-async fn bucket_with_many_objects_survives_an_outage_and_is_pruned() {
+async fn bucket_survives_an_outage_and_a_leader_change() {
     let Some(programs) = client_program("HOLDFAST_SEAWEEDFS") else {
         return;
     };
@@ -351,11 +319,6 @@ async fn bucket_with_many_objects_survives_an_outage_and_is_pruned() {
         .await
         .unwrap();
     let base = status(&cluster).await["last_snapshot_url"].take();
-    let (outdated, kept) = old_objects(&base);
-    for name in outdated.iter().chain(&kept) {
-        s3.send(Method::PUT, name).await.unwrap();
-    }
-
     s3.process.signal("STOP");
     post(&cluster, "numbered/outage").await;
     eventually("the failure", async || {
@@ -377,24 +340,6 @@ async fn bucket_with_many_objects_survives_an_outage_and_is_pruned() {
     .await;
     assert_eq!(value(&new, "secret").await, 1);
     new.root(1).get("numbered/outage").await.expect(200);
-
-    cluster
-        .snapshot(&["schedule", "run", "main"])
-        .await
-        .unwrap();
-    until("retention", PATIENCE, async || {
-        Some(status(&cluster).await)
-            .filter(|now| now["last_snapshot_url"] == base)
-            .map_or(Ok(()), Err)
-    })
-    .await;
-    for name in outdated.iter().chain(&kept) {
-        assert_eq!(
-            s3.send(Method::GET, name).await.is_ok(),
-            kept.contains(name),
-            "{name}"
-        );
-    }
 }
 
 #[tokio::test]

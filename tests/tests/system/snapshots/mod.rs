@@ -1,6 +1,7 @@
 //! Saves and restores a cluster's state with the client program.
 
 pub(crate) mod continuous;
+mod destinations;
 
 use crate::import::Moto;
 use crate::members::{Keys, Machine, await_voters, holdfast, initialize, invite};
@@ -449,12 +450,21 @@ async fn snapshots_in_s3_are_listed_and_restored() {
     let operator = new.http(1).with_token(&token);
     assert_eq!(value(&operator, "app").await, json!("old"));
 
-    // The schedule resumes with its credentials, and retention deletes what is not locked.
+    // The schedule resumes with its credentials. The files from before the restore are held.
     operator
         .post("sys/outbound/resume", json!({}))
         .await
         .expect(200);
     next_snapshot(&new, &token, "resume").await;
+    let held = next_snapshot(&new, &token, "run").await;
+    assert!(held["retention_held_until"].is_string(), "{held}");
+    let kept = done(&snapshot(&new, 1, &token, &["list"]));
+    assert_eq!([&kept[0], &kept[1]], [&listed[0], &listed[1]], "{kept}");
+
+    // Without the hold, retention deletes what is not locked.
+    let schedule = "sys/storage/raft/snapshot-auto/config/hourly";
+    let pruned = operator.post(schedule, json!({ "prune": true })).await;
+    pruned.expect(204);
     let newest = next_snapshot(&new, &token, "run").await;
     let listed = done(&snapshot(&new, 1, &token, &["list"]));
     assert_eq!(listed.as_array().map(Vec::len), Some(3), "{listed}");

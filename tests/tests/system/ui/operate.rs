@@ -322,6 +322,34 @@ async fn secret_is_rotated_synced_and_restored_in_browser() {
     Box::pin(restore(&site, snapshot.to_str().expect("a path"))).await;
 }
 
+#[tokio::test]
+async fn shorter_retention_is_confirmed_in_browser() {
+    let Some(site) = Site::start().await else {
+        return;
+    };
+    let (browser, path) = (&site.browser, "sys/storage/raft/snapshot-auto/config/daily");
+    let schedule = json!({ "interval": "24h", "retain": 30, "storage_type": "local" });
+    site.cluster.root(1).post(path, schedule).await.expect(204);
+    site.open("admin/snapshots").await;
+    browser
+        .submit("retention", &[("name", "daily"), ("retain", "2")])
+        .await;
+    browser
+        .wait_for("main", "from 30 snapshot(s) in 30 days to 2 snapshot(s)")
+        .await;
+    assert_eq!(site.data(path).await["retain"], 30);
+    browser.submit("retention", &[("confirm", "daily")]).await;
+    assert_eq!(site.data(path).await["retain"], 2);
+
+    browser
+        .submit(
+            "retention",
+            &[("name", "daily"), ("retain", "9"), ("hours", "12")],
+        )
+        .await;
+    assert_eq!(site.data(path).await["interval"], 43_200);
+}
+
 async fn add_destination(site: &Site, double: &Double) {
     let browser = &site.browser;
     site.open("admin/sync").await;

@@ -224,3 +224,47 @@ async fn faults_of_a_continuous_backup_are_reported() {
     assert_fires("HoldfastContinuousBackupGap", &before, &cluster).await;
     cluster.wait_for_archive(1).await.unwrap();
 }
+
+#[tokio::test]
+async fn older_damage_and_a_missing_archiver_are_reported() {
+    if !are_installed(&[PROMTOOL]) {
+        return;
+    }
+    let mut cluster = Cluster::ready(1).await;
+    cluster.back_up_continuously(json!({})).await.unwrap();
+    let (before, archive) = (
+        scrape(&cluster).await,
+        cluster.nodes[0].data.join("backups"),
+    );
+    let mut paths = crate::snapshots::continuous::files(&archive).into_iter();
+    let older = paths
+        .find(|path| path.extension().unwrap() == "snap")
+        .unwrap();
+    let auto = "sys/storage/raft/snapshot-auto";
+    post(&cluster, &format!("{auto}/run/main"), json!({})).await;
+    holdfast_tests::eventually("the next base", async || {
+        let status = cluster
+            .root(1)
+            .get(&format!("{auto}/status/main"))
+            .await
+            .body;
+        !status["data"]["last_snapshot_url"]
+            .as_str()
+            .unwrap()
+            .ends_with(older.to_str().unwrap())
+    })
+    .await;
+    let whole = std::fs::read(&older).unwrap();
+    std::fs::write(&older, &whole[..whole.len() - 1]).unwrap();
+    // A new leader begins with a check.
+    cluster.node(1).kill();
+    cluster.start(1).await;
+    cluster.unseal(1).await;
+    assert_rule_fails("backups", "schedule main is damaged", &cluster).await;
+    assert_fires("HoldfastContinuousBackupDamaged", &before, &cluster).await;
+
+    let restore = ["restore", archive.to_str().unwrap(), "--at=latest", "--yes"];
+    cluster.snapshot(&restore).await.unwrap();
+    cluster.unseal_restored(cluster.keys.clone()).await.unwrap();
+    assert_fires("HoldfastContinuousBackupStopped", &before, &cluster).await;
+}

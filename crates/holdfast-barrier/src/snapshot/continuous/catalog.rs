@@ -17,7 +17,8 @@ pub enum RestorePoint {
 
 impl RestorePoint {
     /// Compares it with the end of a segment.
-    fn cmp_end(self, name: &SegmentName) -> Ordering {
+    #[must_use]
+    pub fn cmp_end(self, name: &SegmentName) -> Ordering {
         match self {
             Self::Latest => Ordering::Greater,
             Self::Date(date) => date.cmp(&name.date()),
@@ -86,8 +87,8 @@ pub(super) fn described(end: &SegmentName) -> String {
 pub struct ArchiveCatalog {
     /// Ordered by their end.
     pub spans: Vec<RestorableSpan>,
-    /// The newest segment with its folder.
-    newest: Option<(SegmentName, String)>,
+    /// The newest segment of each timeline, with its folder.
+    newest: BTreeMap<Timeline, (SegmentName, String)>,
     /// The time and the path of the newest scheduled snapshot.
     newest_snapshot: Option<(String, String)>,
 }
@@ -97,7 +98,7 @@ impl ArchiveCatalog {
     #[must_use]
     pub fn new(paths: &BTreeSet<String>, timeline: Option<&str>) -> Self {
         let mut chains = BTreeMap::<_, Vec<SegmentName>>::new();
-        let (mut newest, mut newest_snapshot) = (None, None);
+        let (mut newest, mut newest_snapshot) = (BTreeMap::new(), None);
         for path in paths {
             let Some(name) = SegmentName::parse(path) else {
                 let time = path
@@ -112,7 +113,12 @@ impl ArchiveCatalog {
             if timeline.is_some_and(|wanted| wanted != name.timeline.to_string()) {
                 continue;
             }
-            newest = newest.max(Some((name.clone(), folder.to_owned())));
+            if newest
+                .get(&name.timeline)
+                .is_none_or(|(known, _)| name > *known)
+            {
+                newest.insert(name.timeline, (name.clone(), folder.to_owned()));
+            }
             if !name.is_anchor()
                 || name
                     .base_path(folder)
@@ -140,6 +146,7 @@ impl ArchiveCatalog {
     /// When no timeline or several have the point.
     pub fn plan(&self, point: RestorePoint) -> Result<RestorePlan, UnrestorablePoint> {
         let last = self.spans.last().ok_or(UnrestorablePoint::Empty)?;
+        self.check_one_cluster()?;
         if point == RestorePoint::Latest {
             return self.check_latest(last).map(|()| last.plan(point));
         }
@@ -169,37 +176,35 @@ impl ArchiveCatalog {
         Err(UnrestorablePoint::Uncovered(before.until.clone()))
     }
 
+    /// Otherwise a time at which one cluster has no backup would select the other.
+    fn check_one_cluster(&self) -> Result<(), UnrestorablePoint> {
+        // A restored copy counts as another cluster, and the names of their folders end in other fingerprints.
+        let folders = self.newest.values().map(|(_, folder)| folder);
+        let clusters = BTreeSet::from_iter(folders.map(|folder| folder.rsplit('.').next()));
+        if clusters.len() < 2 {
+            return Ok(());
+        }
+        Err(ambiguous(
+            self.newest.values().map(|(name, folder)| (name, folder)),
+        ))
+    }
+
     /// An earlier state must never pass as the latest one.
     fn check_latest(&self, last: &RestorableSpan) -> Result<(), UnrestorablePoint> {
-        let (end, cluster) = (&last.until, |timeline: Timeline| timeline.0 >> 32);
+        let end = &last.until;
         let own = self
             .spans
             .iter()
             .map(|span| &span.from)
             .filter(|from| from.timeline == end.timeline);
         let began = own.fold(&last.from, Ord::min);
-        // After wrong clocks, a lost cluster can have a later cluster time than its successor, so dates count too. The choice
-        // is then the other cluster's last state, and not an earlier one that has the wrong date.
-        let later_dated: BTreeSet<_> = self
-            .spans
-            .iter()
-            .filter(|span| span.until.date() > end.date())
-            .map(|span| &span.folder)
-            .collect();
-        let ends: BTreeMap<_, _> = self
-            .spans
-            .iter()
-            .map(|span| (&span.folder, &span.until))
-            .collect();
-        unambiguous(self.spans.iter().filter(|span| {
-            let until = &span.until;
-            until.timeline == end.timeline
-                || until.time > began.time
-                || later_dated.contains(&span.folder) && ends[&span.folder] == until
-                || cluster(until.timeline) != cluster(end.timeline)
-        }))?;
+        unambiguous(
+            self.spans
+                .iter()
+                .filter(|span| span.until.timeline == end.timeline || span.until.time > began.time),
+        )?;
         last.check_whole()?;
-        let segment = self.newest.as_ref().filter(|(name, _)| {
+        let segment = self.newest.values().max().filter(|(name, _)| {
             name > end && (name.timeline != end.timeline || name.upto > end.upto)
         });
         let snapshot = self
@@ -223,21 +228,20 @@ fn unambiguous<'a>(
     spans: impl Iterator<Item = &'a RestorableSpan>,
 ) -> Result<(), UnrestorablePoint> {
     let ends: BTreeMap<_, _> = spans.map(|span| (span.until.timeline, span)).collect();
-    let mut ends: Vec<_> = ends.into_iter().collect();
-    ends.sort_by_key(|(_, span)| &span.until);
-    let shown = ends.iter().map(|(timeline, span)| {
-        format!(
-            "{timeline} in {} until {}",
-            span.folder,
-            described(&span.until)
-        )
-    });
     match ends.len() {
         0 | 1 => Ok(()),
-        _ => Err(UnrestorablePoint::Ambiguous(
-            shown.collect::<Vec<_>>().join(", "),
+        _ => Err(ambiguous(
+            ends.values().map(|span| (&span.until, &span.folder)),
         )),
     }
+}
+
+/// Names the timelines by their ends and folders.
+fn ambiguous<'a>(ends: impl Iterator<Item = (&'a SegmentName, &'a String)>) -> UnrestorablePoint {
+    let shown = BTreeSet::from_iter(ends)
+        .into_iter()
+        .map(|(end, folder)| format!("{} in {folder} until {}", end.timeline, described(end)));
+    UnrestorablePoint::Ambiguous(shown.collect::<Vec<_>>().join(", "))
 }
 
 /// Splits the objects of a chain at its holes.

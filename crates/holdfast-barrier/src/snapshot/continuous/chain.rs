@@ -9,7 +9,7 @@ use holdfast_memory::SecretKey;
 /// A refused object of an archive.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{name} {fault}; {}", .last.as_ref().map_or_else(
-    || "move the anchor out of the archive to restore from an earlier base snapshot".to_owned(),
+    || "its base snapshot cannot be used".to_owned(),
     |last| format!("the last time that can be restored is {}", described(last)),
 ))]
 pub struct BrokenChain {

@@ -24,7 +24,7 @@ pub use catalog::{ArchiveCatalog, RestorableSpan, RestorePlan, RestorePoint, Unr
 pub use chain::BrokenChain;
 pub use collector::{ArchiveChain, LogProgress, NewSegment, SegmentCollector};
 pub use fold::fold_bundle;
-pub use name::{SegmentName, Timeline, is_time_text, time_text};
+pub use name::{SegmentName, Timeline, is_time_text, time_slices, time_text};
 #[cfg(any(test, feature = "testing"))]
 pub use segment::forge_segment;
 pub use segment::{SEGMENT_BYTES_MAX, Segment, SegmentFault};

@@ -10,6 +10,7 @@
 use holdfast_types::{Date, rfc3339};
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::ops::Range;
 
 const TIME_LENGTH: usize = "20260102T030405Z".len();
 
@@ -23,6 +24,30 @@ pub fn time_text(ms: u64) -> String {
 #[must_use]
 pub fn is_time_text(text: &str) -> bool {
     text.len() == TIME_LENGTH && text.bytes().all(|byte| byte.is_ascii_alphanumeric())
+}
+
+/// Splits the time from `from` up to `until` at some of these times, so that each part can be listed within little memory.
+#[must_use]
+pub fn time_slices<'a>(
+    from: &'a str,
+    times: impl IntoIterator<Item = &'a str>,
+    until: &'a str,
+) -> Vec<Range<&'a str>> {
+    const HOUR: usize = "20260102T03".len();
+    let mut starts = Vec::from_iter(
+        times
+            .into_iter()
+            .filter(|time| (from..until).contains(time)),
+    );
+    starts.push(from);
+    starts.sort_unstable();
+    starts.dedup_by_key(|time| time.get(..HOUR));
+    let ends = starts.iter().skip(1).chain([&until]);
+    starts
+        .iter()
+        .zip(ends)
+        .map(|(start, end)| *start..*end)
+        .collect()
 }
 
 /// A history in which each log index and each date occurs once. A restore, a quorum recovery and a correction of the

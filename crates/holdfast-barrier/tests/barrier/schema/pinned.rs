@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 
 /// Types that are stored with `postcard` outside of records. Replication has golden bytes for its own.
-const OTHERS: [&str; 7] = [
+const OTHERS: [&str; 9] = [
     "holdfast_barrier::restored::Restored",
     "holdfast_barrier::rotate::NextRootKeys",
     "holdfast_barrier::seal::SealConfig",
@@ -16,6 +16,8 @@ const OTHERS: [&str; 7] = [
     "holdfast_barrier::snapshot::restore::Mark",
     "holdfast_crypto::share_set::Parts",
     "holdfast_request::cluster::members::carried::Carried",
+    "holdfast_request::cluster::snapshots::outliving::OutlivingFacts",
+    "holdfast_request::cluster::snapshots::schedule::carried::CarriedSchedules",
 ];
 
 #[derive(Debug, PartialEq)]

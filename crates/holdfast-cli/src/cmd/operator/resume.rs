@@ -53,7 +53,14 @@ impl Resume {
             out.done(&format!("Certificate revocations that this mount lacks, and that you must repeat in it: {}\n  {}", plan.lost_revocation_count, plan.lost_revocations.join("\n  ")))?;
         }
         if plan.lost_key_count > 0 {
-            out.done(&format!("Keys that this mount lacks. Keep the mount that has them; a rotation here reuses their version numbers: {}\n  {}", plan.lost_key_count, plan.lost_keys.join("\n  ")))?;
+            out.done(&format!(
+                "Keys that this mount lacks. Keep the mount that has them: {}\n  {}",
+                plan.lost_key_count,
+                plan.lost_keys.join("\n  ")
+            ))?;
+        }
+        if let (Some(count @ 1..), Some(keys)) = (plan.revived_key_count, &plan.revived_keys) {
+            out.done(&format!("Keys and issuers that work in this mount, although another has disabled or deleted them: {count}\n  {}", keys.join("\n  ")))?;
         }
         if !plan.was_paused {
             out.done("The mount is not paused.")?;

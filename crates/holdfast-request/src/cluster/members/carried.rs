@@ -1,5 +1,6 @@
 //! Carries membership data across a snapshot restore: the cluster CA, the next node ID, and each
-//! node's intended role. The snapshot can be old, or of another cluster.
+//! node's intended role. The snapshot can be old, or of another cluster. The same row carries what
+//! `snapshots` must not roll back.
 
 use super::ca_rotation::CaRotation;
 use super::plans::{self, Plans};
@@ -8,13 +9,19 @@ use crate::base::Base;
 use crate::base::transactions::DEADLINE;
 use crate::cluster::own_state::OwnState;
 use crate::cluster::snapshots::follow_ups::CarriedComparison;
+use crate::cluster::snapshots::outliving::OutlivingFacts;
+use crate::cluster::snapshots::schedule::CarriedSchedules;
 use authority::Authority;
 use holdfast_barrier::key_history::KeyHistory;
 use holdfast_barrier::{CommitError, FormatGate, Freshness, Txn, TxnError};
 use holdfast_contract::Refusal;
 use holdfast_transport::ClusterAuthority;
 use holdfast_types::ClusterId;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use std::sync::OnceLock;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
 #[derive(Serialize, Deserialize)]
@@ -27,6 +34,40 @@ struct Carried {
 /// Precedes [`CarriedKeys`]. No comparison begins so.
 const KEYS_FOLLOW: [u8; 10] = [0xff; 10];
 type CarriedKeys = (CaRotation, Vec<String>, (ClusterId, KeyHistory));
+
+/// Precedes [`CarriedPromises`], which follow the keys.
+const PROMISES_FOLLOW: [u8; 10] = [0xfe; 10];
+/// The first is the fingerprint of the cluster.
+type CarriedPromises = (String, Option<CarriedSchedules>, OutlivingFacts);
+/// Maximum size in bytes of the snapshot schedules that a restore carries over.
+const SCHEDULES_BYTES_MAX: usize = 300 * 1024;
+/// Maximum time for which requests after a restore wait until the carried data is back.
+const WAIT_TIME: Duration = Duration::from_secs(3);
+
+/// The parts of the carried row. Earlier releases wrote fewer.
+struct CarriedRow<'a> {
+    members: Carried,
+    keys: Option<CarriedKeys>,
+    promises: Option<CarriedPromises>,
+    comparison: &'a [u8],
+}
+
+impl<'a> CarriedRow<'a> {
+    fn parse(bytes: &'a [u8]) -> Option<Self> {
+        fn part<T: DeserializeOwned>(rest: &mut &[u8], mark: &[u8]) -> Option<T> {
+            let (part, after) = postcard::take_from_bytes(rest.strip_prefix(mark)?).ok()?;
+            *rest = after;
+            Some(part)
+        }
+        let mut rest = bytes;
+        Some(Self {
+            members: part(&mut rest, &[])?,
+            keys: part(&mut rest, &KEYS_FOLLOW),
+            promises: part(&mut rest, &PROMISES_FOLLOW),
+            comparison: rest,
+        })
+    }
+}
 
 /// Collects it, see [`holdfast_barrier::Barrier::carry`].
 pub(crate) fn collect(txn: &mut Txn) -> Result<Zeroizing<Vec<u8>>, TxnError> {
@@ -49,8 +90,25 @@ pub(crate) fn collect(txn: &mut Txn) -> Result<Zeroizing<Vec<u8>>, TxnError> {
                 .expect("plain data that postcard can encode"),
         );
     }
+    let (comparison, facts) =
+        std::mem::take(&mut *txn.unseal().memory::<CarriedComparison>().0.lock());
+    if txn.supports(FormatGate::CARRIED_PROMISES)? {
+        // A state with unreadable schedules must still be replaceable.
+        let fits = |all: &CarriedSchedules| {
+            postcard::to_allocvec(all).is_ok_and(|bytes| bytes.len() <= SCHEDULES_BYTES_MAX)
+        };
+        let schedules = CarriedSchedules::collect(txn).ok().filter(fits);
+        if schedules.is_none() {
+            tracing::error!("cannot carry the snapshot schedules across the restore");
+        }
+        let promises: CarriedPromises = (txn.cluster_fingerprint()?, schedules, facts);
+        bytes.extend(
+            postcard::to_allocvec(&(PROMISES_FOLLOW, promises))
+                .expect("plain data that postcard can encode"),
+        );
+    }
     // Earlier releases ignore what follows.
-    bytes.append(&mut txn.unseal().memory::<CarriedComparison>().0.lock());
+    bytes.extend(comparison);
     Ok(bytes)
 }
 
@@ -68,17 +126,35 @@ pub(crate) async fn restore_members(
     if !base.barrier.begin_local().is_ok_and(waits) {
         return Ok(());
     }
+    let pending = base
+        .begin(Freshness::Linearizable, DEADLINE)
+        .await?
+        .peek_carried()?;
+    let row = pending.as_ref().and_then(|bytes| CarriedRow::parse(bytes));
+    if let Some((.., facts)) = row.and_then(|row| row.promises) {
+        match Box::pin(facts.apply(base)).await {
+            // It must not stop all expiry for ever.
+            Err(Refusal::Txn(error @ (TxnError::Corrupt(_) | TxnError::TooLarge(_)))) => {
+                tracing::error!(%error, "cannot carry all leases and key versions across the restore");
+            }
+            applied => applied?,
+        }
+    }
     let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
     let taken = txn.take_carried()?;
-    let carried = taken
-        .as_ref()
-        .and_then(|bytes| postcard::take_from_bytes::<Carried>(bytes).ok());
+    let row = taken.as_ref().and_then(|bytes| CarriedRow::parse(bytes));
     let is_trusted = |ca: &Authority| ClusterAuthority::is_among(&ca.cert_pem, trusted_pem);
-    if let Some((carried, rest)) = carried {
-        let keys = rest
-            .strip_prefix(&KEYS_FOLLOW)
-            .and_then(|rest| postcard::take_from_bytes::<CarriedKeys>(rest).ok());
-        let comparison = keys.as_ref().map_or(rest, |(_, rest)| rest);
+    if let Some(CarriedRow {
+        members: carried,
+        keys,
+        promises,
+        comparison,
+    }) = row
+    {
+        if let Some((cluster, Some(schedules), _)) = promises {
+            let is_own = cluster == txn.cluster_fingerprint()?;
+            schedules.store(&mut txn, is_own)?;
+        }
         // Nodes would trust the rotation's CA, so its writer must have had the key of a trusted one.
         let is_genuine = carried
             .authority
@@ -95,7 +171,7 @@ pub(crate) async fn restore_members(
         }
         authority::replace(&mut txn, trusted.as_ref())?;
         // A rotation since the last restore shows that the row is a replay.
-        if let Some(((rotation, mut chain, keys), _)) = keys
+        if let Some((rotation, mut chain, keys)) = keys
             && CaRotation::load(&mut txn)?.step == 0
         {
             let is_own = txn.note_revived_keys(keys)?;
@@ -118,10 +194,33 @@ pub(crate) async fn restore_members(
     }
 }
 
+/// The end of the wait in this unseal.
+#[derive(Default)]
+struct CarriedWait(OnceLock<Instant>);
+
+/// Whether a request had better wait for [`restore_members`], which runs within a second of the unseal.
+pub(crate) fn is_awaited(txn: &Txn) -> bool {
+    txn.was_restored_since(0) && {
+        let until = *txn
+            .unseal()
+            .memory::<CarriedWait>()
+            .0
+            .get_or_init(|| Instant::now() + WAIT_TIME);
+        Instant::now() < until && txn.has_carried() == Ok(true)
+    }
+}
+
+/// Waits while [`is_awaited`].
+pub(crate) async fn wait(base: &Base) {
+    while base.begin_local().is_ok_and(|txn| is_awaited(&txn)) {
+        sleep(Duration::from_millis(20)).await;
+    }
+}
+
 /// Fails until [`restore_members`] has run.
 pub(crate) fn check(txn: &Txn) -> Result<(), Refusal> {
     if txn.has_carried()? {
-        let text = "a snapshot was just restored, and the members are not known yet; try again";
+        let text = "a snapshot was just restored, and what outlives it is not back yet; try again";
         return Err(Refusal::Unavailable(text.to_owned()));
     }
     Ok(())

@@ -1,5 +1,6 @@
 //! What the cluster knows of a continuous backup. Its position is not stored, because that write would need another segment.
 
+use super::archive_audit::ArchiveAudit;
 use super::schedule;
 use holdfast_barrier::snapshot::continuous::SegmentName;
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
@@ -54,19 +55,23 @@ pub(crate) struct ArchiveHealth {
     /// Only the leader knows it.
     pub(crate) lag_ms: Option<u64>,
     pub(crate) gaps: u64,
+    pub(crate) is_damaged: bool,
 }
 
 pub(crate) fn health(txn: &mut Txn) -> Result<Vec<ArchiveHealth>, TxnError> {
     let archived = txn.unseal().memory::<ArchivedUntil>().0.lock().clone();
-    schedule::continuous(txn)?
-        .into_iter()
-        .map(|(schedule, _)| {
+    let mut all = Vec::new();
+    // Those that are paused count too, so that an alert can tell that nobody archives them.
+    for schedule in schedule::names(txn)? {
+        if schedule::load(txn, &schedule)?.is_some_and(|found| found.continuous) {
             let until = archived.get(&schedule).and_then(Weak::upgrade);
-            Ok(ArchiveHealth {
+            all.push(ArchiveHealth {
                 lag_ms: until.map(|ms| txn.now_ms().saturating_sub(ms.load(Ordering::Relaxed))),
                 gaps: ArchiveStatus::load(txn, &schedule)?.gaps,
+                is_damaged: !ArchiveAudit::load(txn, &schedule)?.damage_text().is_empty(),
                 schedule,
-            })
-        })
-        .collect()
+            });
+        }
+    }
+    Ok(all)
 }

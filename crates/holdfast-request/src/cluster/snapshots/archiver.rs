@@ -7,7 +7,7 @@
 use super::archive_status::{ArchiveStatus, ArchivedUntil};
 use super::destination::LAST_NAME;
 use super::scheduled::ScheduleSaver;
-use super::{READ_TIME, Snapshots, schedule};
+use super::{READ_TIME, Snapshots, archive_audit, schedule};
 use crate::base::Base;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
@@ -128,6 +128,7 @@ impl<'a> Archiver<'a> {
             () = stopped => {}
             () = Box::pin(self.archive()) => {}
             () = Box::pin(self.report_failures()) => {}
+            () = Box::pin(archive_audit::run(&self.saver, &self.folder, || self.begin())) => {}
         }
         self.saver.name
     }

@@ -5,19 +5,15 @@ use bytes::Bytes;
 use futures::{FutureExt as _, TryFutureExt as _};
 use holdfast_barrier::snapshot::continuous::SEGMENT_BYTES_MAX;
 use holdfast_barrier::snapshot::{Snapshot, SnapshotWriter};
-use holdfast_connectors::aws::s3::{Bucket, Lock, PART_BYTES};
+use holdfast_connectors::bucket::{Bucket, Listing, Lock, PART_BYTES};
 use holdfast_machine::BoxFuture;
 use holdfast_types::NodeId;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::ops::Range;
 use std::path::PathBuf;
-use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// The upload of a segment is repeated after this time, plus a second for each [`SLOW_BYTES_PER_S`].
-const PUT_TIME: Duration = Duration::from_secs(5);
-const SLOW_BYTES_PER_S: u64 = 64 * 1024;
 /// Sorts after every name of a backup.
 pub(super) const LAST_NAME: &str = "~";
 
@@ -34,9 +30,11 @@ pub trait BackupDestination: Send + Sync {
         path: &'a str,
         snapshot: SnapshotWriter,
     ) -> DestinationResult<'a, Snapshot>;
+    /// Reads a whole snapshot, and checks it.
+    fn read_back<'a>(&'a self, path: &'a str) -> DestinationResult<'a, Snapshot>;
     fn put_segment<'a>(&'a self, path: &'a str, file: &'a [u8]) -> DestinationResult<'a, ()>;
     fn get_segment<'a>(&'a self, path: &'a str) -> DestinationResult<'a, Vec<u8>>;
-    /// The sorted paths that consist of the prefix and a text in the range.
+    /// The sorted paths that consist of the prefix and a text in the range: all of them, or an error.
     fn paths<'a>(
         &'a self,
         prefix: &'a str,
@@ -50,23 +48,9 @@ fn text(why: impl ToString) -> String {
     why.to_string()
 }
 
-fn within(
-    paths: impl IntoIterator<Item = String>,
-    prefix: &str,
-    range: &Range<&str>,
-) -> Vec<String> {
-    let mut paths = Vec::from_iter(paths);
-    paths.retain(|path| {
-        path.strip_prefix(prefix)
-            .is_some_and(|rest| range.contains(&rest))
-    });
-    paths.sort_unstable();
-    paths
-}
-
 impl BackupDestination for Bucket {
     fn url(&self, path: &str) -> String {
-        format!("s3://{}/{path}", self.name)
+        self.location(path)
     }
 
     fn save<'a>(
@@ -77,15 +61,18 @@ impl BackupDestination for Bucket {
         send(self, path, snapshot).boxed()
     }
 
+    fn read_back<'a>(&'a self, path: &'a str) -> DestinationResult<'a, Snapshot> {
+        read_back(self, path).boxed()
+    }
+
     fn put_segment<'a>(&'a self, path: &'a str, file: &'a [u8]) -> DestinationResult<'a, ()> {
-        let limit = PUT_TIME + Duration::from_secs(file.len() as u64 / SLOW_BYTES_PER_S);
-        tokio::time::timeout(limit, self.put(path, file.to_vec()).map_err(text))
-            .unwrap_or_else(move |_| Err(format!("the bucket did not answer in {limit:?}")))
-            .boxed()
+        self.put(path, file.to_vec()).map_err(text).boxed()
     }
 
     fn get_segment<'a>(&'a self, path: &'a str) -> DestinationResult<'a, Vec<u8>> {
-        self.read(path, 0, SEGMENT_BYTES_MAX).map_err(text).boxed()
+        self.read(path, None, 0, SEGMENT_BYTES_MAX)
+            .map_err(text)
+            .boxed()
     }
 
     fn paths<'a>(
@@ -95,18 +82,14 @@ impl BackupDestination for Bucket {
     ) -> DestinationResult<'a, Vec<String>> {
         Box::pin(async move {
             let [start, end] = [range.start, range.end].map(|rest| format!("{prefix}{rest}"));
-            let after = if range.start.is_empty() { "" } else { &start };
-            let objects = self
-                .list_after(prefix, after, |all| {
-                    all.last().is_none_or(|last| last.name < end)
-                })
-                .await
-                .map_err(text)?;
-            Ok(within(
-                objects.into_iter().map(|object| object.name),
+            let listing = Listing {
                 prefix,
-                &range,
-            ))
+                after: if range.start.is_empty() { "" } else { &start },
+                before: Some(&end),
+                ..Listing::default()
+            };
+            let objects = self.list(listing, drop).await.map_err(text)?;
+            Ok(objects.into_iter().map(|object| object.name).collect())
         })
     }
 
@@ -171,6 +154,12 @@ impl BackupDestination for NodeDirectory {
         })
     }
 
+    fn read_back<'a>(&'a self, path: &'a str) -> DestinationResult<'a, Snapshot> {
+        self.run(path, |directory, name| {
+            Snapshot::check(io::BufReader::new(File::open(directory.join(name))?))
+        })
+    }
+
     fn put_segment<'a>(&'a self, path: &'a str, file: &'a [u8]) -> DestinationResult<'a, ()> {
         let file = file.to_vec();
         self.run(path, move |directory, name| {
@@ -193,9 +182,12 @@ impl BackupDestination for NodeDirectory {
         prefix: &'a str,
         range: Range<&'a str>,
     ) -> DestinationResult<'a, Vec<String>> {
-        self.run(prefix, |directory, prefix| files::list(&directory, &prefix))
-            .map_ok(move |paths| within(paths, prefix, &range))
-            .boxed()
+        let range = format!("{prefix}{}", range.start)..format!("{prefix}{}", range.end);
+        self.run(prefix, move |directory, prefix| {
+            let mut paths = files::list_where(&directory, &prefix, |path| range.contains(path))?;
+            paths.sort_unstable();
+            io::Result::Ok(paths)
+        })
     }
 
     fn remove<'a>(&'a self, path: &'a str) -> DestinationResult<'a, Option<Lock>> {
@@ -208,23 +200,21 @@ impl BackupDestination for NodeDirectory {
 /// Sends a snapshot to a bucket and reads it back. The file appears only when all of it was sent.
 async fn send(bucket: &Bucket, path: &str, snapshot: SnapshotWriter) -> Result<Snapshot, String> {
     let mut upload = bucket.create(path).await.map_err(text)?;
-    let mut source = Some((snapshot, Vec::new()));
-    while let Some((snapshot, rest)) = source.take() {
-        let sent = match blocking(move || next_part(snapshot, rest)).await {
-            Ok(Ok((part, next))) => {
-                source = next;
-                upload.add(part).await.map_err(text)
-            }
-            Ok(Err(error)) => Err(error),
-            Err(refusal) => Err(refusal.to_string()),
-        };
-        if let Err(error) = sent {
-            // The bucket's own rules delete the parts if this fails.
-            drop(upload.cancel().await);
-            return Err(error);
+    let sent = async {
+        let mut source = Some((snapshot, Vec::new()));
+        while let Some((snapshot, rest)) = source.take() {
+            let next = blocking(move || next_part(snapshot, rest)).await;
+            let (part, next) = next.map_err(text)??;
+            source = next;
+            upload.add(part).await.map_err(text)?;
         }
+        upload.finish().await.map_err(text)
+    };
+    if let Err(error) = sent.await {
+        // The bucket's own rules delete the parts if this fails.
+        drop(upload.cancel().await);
+        return Err(error);
     }
-    upload.finish().await.map_err(text)?;
     let checked = read_back(bucket, path).await;
     if checked.is_err() {
         // It must not be taken for a good one.
@@ -254,7 +244,7 @@ async fn read_back(bucket: &Bucket, path: &str) -> Result<Snapshot, String> {
     let checked = tokio::task::spawn_blocking(move || Snapshot::check(source));
     let mut from = 0;
     loop {
-        let part = bucket.read(path, from, PART_BYTES).await;
+        let part = bucket.read(path, None, from, PART_BYTES).await;
         let part = part.map_err(|why| why.to_string())?;
         from += part.len() as u64;
         let is_last = part.is_empty();

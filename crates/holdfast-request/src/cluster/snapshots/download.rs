@@ -10,7 +10,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use holdfast_barrier::snapshot::continuous::{SEGMENT_BYTES_MAX, SegmentName};
 use holdfast_barrier::snapshot::{Snapshot, SnapshotError, SnapshotHeader, SnapshotReader};
 use holdfast_barrier::{Barrier, FormatGate};
-use holdfast_connectors::aws::s3::Bucket;
+use holdfast_connectors::bucket::Bucket;
 use holdfast_contract::{Fields, Purpose, Refusal, Reply};
 use holdfast_types::{NamespaceId, NodeId};
 use holdfast_wire::{ArchiveProbe, SnapshotProbe};
@@ -101,9 +101,7 @@ impl SavedFile {
     }
 
     fn path_in(&self, bucket: &Bucket) -> Result<&str, &'static str> {
-        self.url
-            .strip_prefix(&format!("s3://{}/", bucket.name))
-            .ok_or(MOVED)
+        self.url.strip_prefix(&bucket.location("")).ok_or(MOVED)
     }
 
     /// The whole file, in parts that are not empty.
@@ -134,10 +132,8 @@ impl SavedFile {
         let Some(bucket) = &self.bucket else {
             return self.part(TAIL).await;
         };
-        let listed = Box::pin(bucket.list(self.path_in(bucket)?))
-            .await
-            .map_err(|why| why.to_string())?;
-        let length = listed.first().ok_or("it is missing")?.bytes;
+        let length = Box::pin(bucket.size(self.path_in(bucket)?)).await;
+        let length = length.map_err(|why| why.to_string())?;
         self.part(length.saturating_sub(TAIL_BYTES)).await
     }
 
@@ -176,7 +172,7 @@ impl SavedFile {
     /// The bytes from this offset on; none at the end.
     async fn part(&self, from: u64) -> Result<Vec<u8>, String> {
         if let Some(bucket) = &self.bucket {
-            let part = Box::pin(bucket.read(self.path_in(bucket)?, from, PART_BYTES)).await;
+            let part = Box::pin(bucket.read(self.path_in(bucket)?, None, from, PART_BYTES)).await;
             return part.map_err(|why| why.to_string());
         }
         let rest = self.url.strip_prefix("file://node-").ok_or(MOVED)?;

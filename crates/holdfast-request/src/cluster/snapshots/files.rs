@@ -281,6 +281,15 @@ pub(crate) fn receive(
 
 /// The names of files that begin with a prefix, which may contain folders. Relative to the directory.
 pub(crate) fn list(directory: &Path, prefix: &str) -> io::Result<Vec<String>> {
+    list_where(directory, prefix, |_| true)
+}
+
+/// The same, without holding the names that are not wanted. An archive can have millions.
+pub(super) fn list_where(
+    directory: &Path,
+    prefix: &str,
+    is_wanted: impl Fn(&String) -> bool,
+) -> io::Result<Vec<String>> {
     let folder = prefix.rsplit_once('/').map_or("", |(folder, _)| folder);
     let mut names = Vec::new();
     let entries = match std::fs::read_dir(directory.join(folder)) {
@@ -293,7 +302,8 @@ pub(crate) fn list(directory: &Path, prefix: &str) -> io::Result<Vec<String>> {
         names.extend(
             name.to_str()
                 .filter(|name| name.starts_with(prefix))
-                .map(str::to_owned),
+                .map(str::to_owned)
+                .filter(&is_wanted),
         );
     }
     Ok(names)

@@ -3,6 +3,7 @@
 //! A restore carries its comparison of the two states into the new one. Where there is none, the leader notes only the time
 //! after which changes are lost. Entries stay until an operator deletes them.
 
+use super::outliving::OutlivingFacts;
 use super::{blocking, not_received, preview};
 use crate::base::{Base, mount_copies, mount_retention};
 use crate::cluster::members::ca_rotation::CaRotation;
@@ -81,7 +82,7 @@ fn name() -> Name {
 
 /// The comparison of the restore that this node is about to begin, as `members/carried.rs` carries it. Empty without one.
 #[derive(Default)]
-pub(crate) struct CarriedComparison(pub(crate) Mutex<Vec<u8>>);
+pub(crate) struct CarriedComparison(pub(crate) Mutex<(Vec<u8>, OutlivingFacts)>);
 
 impl CarriedComparison {
     /// Compares a snapshot with the state. A state that cannot be compared must still be replaceable.
@@ -92,7 +93,7 @@ impl CarriedComparison {
         *base.barrier.memory::<Self>().0.lock() = made.unwrap_or_default();
     }
 
-    async fn make(base: &Base, file: &File) -> Result<Vec<u8>, Refusal> {
+    async fn make(base: &Base, file: &File) -> Result<(Vec<u8>, OutlivingFacts), Refusal> {
         let copy = file.try_clone();
         let file = blocking(|| Ok(OpenSnapshot::new(copy?)?))
             .await?
@@ -100,7 +101,7 @@ impl CarriedComparison {
         let mut before = base.begin_local()?;
         // What an earlier restore has lost is in neither of the two states.
         let mut list = FollowUps::load(&mut before)?;
-        let preview = preview::compare(base, &file).await?;
+        let (preview, facts) = preview::compare(base, &file).await?;
         let is_all = list.extend(&preview.differences) && preview.complete;
         let later = base
             .barrier
@@ -113,8 +114,8 @@ impl CarriedComparison {
             // The cluster has served meanwhile.
             _ => Some(before.now_ms()),
         };
-        Ok(postcard::to_allocvec(&(list, unknown_after_ms))
-            .expect("plain data that postcard can encode"))
+        let encoded = postcard::to_allocvec(&(list, unknown_after_ms));
+        Ok((encoded.expect("plain data that postcard can encode"), facts))
     }
 
     /// Stores what was carried. If it does not parse, [`note_loss`] reports the changes as unknown.

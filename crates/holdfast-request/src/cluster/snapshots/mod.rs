@@ -1,5 +1,6 @@
 //! Saves and restores snapshots of the whole state.
 
+mod archive_audit;
 mod archive_reader;
 pub(crate) mod archive_status;
 mod archiver;
@@ -8,7 +9,9 @@ pub(crate) mod download;
 mod files;
 pub(crate) mod follow_ups;
 pub(crate) mod loaded;
+pub(crate) mod outliving;
 mod preview;
+mod pruning;
 pub(crate) mod restored;
 pub(crate) mod resume;
 mod retention;

@@ -1,14 +1,15 @@
 //! Says what restoring a snapshot would change in the live state.
 
 use super::loaded::not_opened;
+use super::outliving::{self, OutlivingFacts, RENEWED_MAX, RenewedLease};
 use super::{READ_TIME, Snapshots, blocking};
-use crate::base::{Base, mount_retention};
+use crate::base::{Base, mount_copies, mount_retention};
 use holdfast_barrier::snapshot::{OpenSnapshot, RecordDifference};
-use holdfast_barrier::{Freshness, Name, Txn};
+use holdfast_barrier::{FormatGate, Freshness, Name, Txn};
 use holdfast_contract::{
-    Client, Kinds, Lookups, MountEntry, Namespace, Refusal, Reply, mounts, namespaces,
+    Client, Kind, Kinds, Lookups, MountEntry, Namespace, Refusal, Reply, mounts, namespaces,
 };
-use holdfast_types::Class;
+use holdfast_types::{Class, MountId, NamespaceId};
 use holdfast_wire::undo::RestoreEffect::{self, Discarded, Reverted, Revived};
 use holdfast_wire::undo::{RecordTopic, RestoreDifference, RestorePreview};
 use serde_json::json;
@@ -29,7 +30,7 @@ impl Snapshots {
         client: &Client,
     ) -> Result<Reply, Refusal> {
         let file = self.receive_open(&base.barrier, client).await?;
-        let mut preview = compare(base, &file).await?;
+        let (mut preview, _) = compare(base, &file).await?;
         let mut saved = base.barrier.begin_in_whole(&file).map_err(not_opened)?;
         preview
             .differences
@@ -73,23 +74,47 @@ pub(super) async fn limited_roles(
     Ok(found.listed.into_values().collect())
 }
 
-pub(super) async fn compare(base: &Base, file: &OpenSnapshot) -> Result<RestorePreview, Refusal> {
+pub(super) async fn compare(
+    base: &Base,
+    file: &OpenSnapshot,
+) -> Result<(RestorePreview, OutlivingFacts), Refusal> {
     let mut comparison = StateComparison {
         saved: base.barrier.begin_in_whole(file).map_err(not_opened)?,
         live: base.begin(Freshness::Linearizable, READ_TIME).await?,
         kinds: Kinds::new(base.kinds.iter().collect()),
         budget: COMPARED_MAX,
         found: Differences::default(),
+        renewed: Vec::new(),
+        paths: BTreeMap::new(),
+        numbers: BTreeMap::new(),
     };
+    let can_carry =
+        file.header().can_carry() && comparison.live.supports(FormatGate::CARRIED_PROMISES)?;
     blocking(move || {
         comparison.namespaces()?;
+        let mut facts = OutlivingFacts::new(comparison.live.now_ms());
+        let has_all_numbers = facts.add_numbers(comparison.numbers);
+        let mut renewed_leases = 0;
+        comparison.renewed.sort_unstable();
+        for lease in &comparison.renewed {
+            if can_carry && renewed_leases < RENEWED_MAX && facts.add_lease(lease) {
+                renewed_leases += 1;
+            } else {
+                let path = &comparison.paths[&lease.mount];
+                comparison
+                    .found
+                    .add(RecordTopic::Leases, Reverted, path, &[]);
+            }
+        }
         let Differences {
             listed,
             partial,
             only_full,
         } = comparison.found;
-        Ok(RestorePreview {
+        let preview = RestorePreview {
+            renewed_leases: can_carry.then_some(renewed_leases),
             complete: comparison.budget > 0
+                && has_all_numbers
                 && listed.len().max(partial.len()).max(only_full.len()) <= LISTED_MAX,
             differences: listed.into_values().take(LISTED_MAX).collect(),
             partial: partial.into_iter().take(LISTED_MAX).collect(),
@@ -101,7 +126,8 @@ pub(super) async fn compare(base: &Base, file: &OpenSnapshot) -> Result<RestoreP
             ),
             shares_changed: comparison.live.lacks_shares_of(&comparison.saved)?,
             opens_old_state: comparison.live.is_opened_by(&mut comparison.saved)?,
-        })
+        };
+        Ok((preview, facts))
     })
     .await?
 }
@@ -126,6 +152,17 @@ impl Differences {
             .listed
             .entry((topic, effect, path.to_owned()))
             .or_insert_with(new);
+        // A revoked intermediate CA is also a revoked certificate, whose serial number begins its name.
+        let serial = segments
+            .first()
+            .and_then(|name| name.split_once(' '))
+            .filter(|_| topic == RecordTopic::Revocations);
+        if let Some(at) =
+            serial.and_then(|(serial, _)| known.names.iter().position(|name| name == serial))
+        {
+            known.names.remove(at);
+            known.count -= 1;
+        }
         known.count += 1;
         if known.names.len() < NAMES_MAX && !segments.is_empty() {
             known.names.extend(match topic {
@@ -177,6 +214,11 @@ struct StateComparison {
     kinds: Kinds,
     budget: usize,
     found: Differences,
+    renewed: Vec<RenewedLease>,
+    /// The paths of their mounts.
+    paths: BTreeMap<(NamespaceId, MountId), String>,
+    /// See [`holdfast_contract::Kind::numbered`].
+    numbers: BTreeMap<((NamespaceId, MountId), String), u32>,
 }
 
 impl StateComparison {
@@ -284,6 +326,99 @@ impl StateComparison {
             && self.live.peek(&name)?.is_some())
     }
 
+    /// Returns whether the snapshot has records of a mount that were changed or deleted since.
+    fn records(
+        &mut self,
+        place: (NamespaceId, MountId),
+        kind: Option<&Kind>,
+        path: &str,
+        is_restored: bool,
+    ) -> Result<bool, Refusal> {
+        let (topics, meanings) =
+            kind.map_or((&[][..], &[][..]), |kind| (kind.topics, kind.meanings));
+        let numbered = kind.and_then(|kind| kind.numbered).filter(|_| is_restored);
+        let (root, mut changed, mut has_older_records) =
+            (mounts::prefix(place.0, place.1), Vec::new(), false);
+        self.live.compare_with(
+            &mut self.saved,
+            &root,
+            &mut self.budget,
+            |difference, segments| {
+                let Some((folder, rest)) = segments.split_first() else {
+                    return;
+                };
+                let effect = effect_of(difference);
+                if numbered.is_some_and(|(own, lost)| folder == own || folder == lost)
+                    && let (Discarded, [name, number]) = (effect, rest)
+                    && let Ok(number) = number.parse::<u32>()
+                {
+                    let highest = self.numbers.entry((place, name.clone())).or_default();
+                    *highest = number.max(*highest);
+                }
+                let topic = topics.iter().find(|(known, _)| known == folder);
+                let topic = topic.map_or(RecordTopic::Settings, |(_, topic)| *topic);
+                // Destroyed credentials stay denied.
+                if topic == RecordTopic::Bookkeeping
+                    || topic == RecordTopic::Credentials && effect != Discarded
+                {
+                    return;
+                }
+                has_older_records |= effect != Discarded;
+                match meanings
+                    .iter()
+                    .find(|(known, _)| known == folder && effect == Reverted)
+                {
+                    Some((_, meaning)) => changed.push((*meaning, segments.to_vec())),
+                    None => self.found.add(topic, effect, path, rest),
+                }
+            },
+        )?;
+        for (meaning, segments) in changed {
+            let name = root.clone().with_all(segments.iter().map(String::as_str));
+            let undone = mount_copies::undone(
+                meaning,
+                &segments[1..],
+                self.saved.peek(&name)?,
+                self.live.peek(&name)?,
+            )?;
+            if undone.is_empty() {
+                self.found.add(RecordTopic::Settings, Reverted, path, &[]);
+            }
+            for (topic, effect, name) in undone {
+                self.found.add(topic, effect, path, &[name]);
+            }
+        }
+        Ok(has_older_records)
+    }
+
+    fn leases(
+        &mut self,
+        place @ (namespace, mount): (NamespaceId, MountId),
+        path: &str,
+    ) -> Result<(), Refusal> {
+        let leases = Name::new(namespace, Class::Lease).with(mount.to_string());
+        self.live.compare_with(
+            &mut self.saved,
+            &leases,
+            &mut self.budget,
+            |difference, _| {
+                // Only an earlier expiry matters of a change, and a token can cause it too.
+                if difference != RecordDifference::Changed {
+                    self.found
+                        .add(RecordTopic::Leases, effect_of(difference), path, &[]);
+                }
+            },
+        )?;
+        if self.live.has_namespace(namespace)? && self.saved.has_namespace(namespace)? {
+            let renewed =
+                outliving::renewed(&mut self.live, &mut self.saved, place, &mut self.budget)?;
+            self.paths
+                .extend(renewed.first().map(|_| (place, path.to_owned())));
+            self.renewed.extend(renewed);
+        }
+        Ok(())
+    }
+
     fn mount(
         &mut self,
         namespace: &Namespace,
@@ -294,40 +429,14 @@ impl StateComparison {
         if effect == Some(Discarded) && mount.original.is_some() {
             path.push_str(" (a restored copy; its original may have these too)");
         }
-        let topics = mount.kind(&self.kinds).map_or(&[][..], |kind| kind.topics);
-        let mut has_older_records = false;
-        self.live.compare_with(
-            &mut self.saved,
-            &mounts::prefix(namespace.id, mount.id),
-            &mut self.budget,
-            |difference, segments| {
-                let Some((folder, rest)) = segments.split_first() else {
-                    return;
-                };
-                let topic = topics
-                    .iter()
-                    .find(|(known, _)| known == folder)
-                    .map_or(RecordTopic::Settings, |(_, topic)| *topic);
-                let effect = effect_of(difference);
-                // Destroyed credentials stay denied.
-                if topic != RecordTopic::Bookkeeping
-                    && (topic != RecordTopic::Credentials || effect == Discarded)
-                {
-                    self.found.add(topic, effect, &path, rest);
-                    has_older_records |= effect != Discarded;
-                }
-            },
+        let place = (namespace.id, mount.id);
+        let has_older_records = self.records(
+            place,
+            mount.kind(&self.kinds),
+            &path,
+            effect != Some(Discarded),
         )?;
-        let leases = Name::new(namespace.id, Class::Lease).with(mount.id.to_string());
-        self.live.compare_with(
-            &mut self.saved,
-            &leases,
-            &mut self.budget,
-            |difference, _| {
-                self.found
-                    .add(RecordTopic::Leases, effect_of(difference), &path, &[])
-            },
-        )?;
+        self.leases(place, &path)?;
         if let Some(effect) = effect {
             self.found.add(
                 if mount.is_auth() {

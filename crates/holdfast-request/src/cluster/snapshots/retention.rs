@@ -10,7 +10,6 @@
 use super::files;
 use holdfast_barrier::snapshot::SnapshotHeader;
 use holdfast_barrier::snapshot::continuous::{is_time_text, time_text};
-use std::collections::BTreeSet;
 
 const EXTENSION: &str = ".snap";
 
@@ -20,26 +19,28 @@ pub(super) struct Series {
     /// The name of the snapshot that is being saved.
     pub(super) newest: String,
     cluster: String,
-    /// Earlier releases wrote no fingerprint. Such files count from this time on; `None` if they are another cluster's.
-    unmarked_from: Option<String>,
+    /// Files up to this time and index are those of an earlier schedule.
+    pub(super) owns_after: (String, u64),
+    /// Earlier releases wrote no fingerprint. Such files are another cluster's if this one is a copy.
+    owns_unmarked: bool,
     kept_until: Option<String>,
 }
 
 impl Series {
-    /// `created_ms` is when the schedule was first set.
-    pub(super) fn new(prefix: String, newest: &SnapshotHeader, created_ms: u64) -> Self {
+    pub(super) fn new(prefix: String, newest: &SnapshotHeader, owns_after: (String, u64)) -> Self {
         let cluster = newest.fingerprint();
         let (time, index) = (time_text(newest.time_ms), newest.index);
         Self {
             newest: format!("{prefix}{time}-{index}-{cluster}{EXTENSION}"),
             prefix,
             cluster,
-            unmarked_from: (!newest.is_of_copy()).then(|| time_text(created_ms)),
+            owns_after,
+            owns_unmarked: !newest.is_of_copy(),
             kept_until: None,
         }
     }
 
-    /// Keeps the snapshots from before an unconfirmed jump of time, in addition to the latest ones.
+    /// Keeps the snapshots up to this time, in addition to the latest ones.
     pub(super) fn keeping_until(self, time_ms: Option<u64>) -> Self {
         Self {
             kept_until: time_ms.map(|ms| time_text(ms + 1)),
@@ -48,38 +49,17 @@ impl Series {
     }
 
     /// Time and index in the name of a snapshot of this series. The first release wrote no index.
-    fn order<'a>(&self, name: &'a str) -> Option<(&'a str, u64)> {
+    pub(super) fn order<'a>(&self, name: &'a str) -> Option<(&'a str, u64)> {
         let name = name.strip_prefix(&self.prefix)?.strip_suffix(EXTENSION)?;
         let mut parts = name.splitn(3, '-');
         let time = parts.next()?;
         let index = parts.next().unwrap_or("0").parse().ok()?;
+        let (after, after_index) = &self.owns_after;
         let is_own = match parts.next() {
-            Some(cluster) => cluster == self.cluster,
-            None => self
-                .unmarked_from
-                .as_deref()
-                .is_some_and(|from| time >= from),
+            Some(cluster) => cluster == self.cluster && (time, index) > (after, *after_index),
+            None => self.owns_unmarked && time >= after.as_str(),
         };
         (is_time_text(time) && is_own).then_some((time, index))
-    }
-
-    /// How many snapshots a continuous backup must keep, so that every time from this one on has a base.
-    pub(super) fn count_to_cover(&self, names: &[String], from_ms: u64) -> usize {
-        let from = time_text(from_ms);
-        1 + names
-            .iter()
-            .filter_map(|name| self.order(name))
-            .filter(|(time, _)| *time >= from.as_str())
-            .count()
-    }
-
-    /// The time of the oldest snapshot that is not outdated; empty if there is none.
-    pub(super) fn oldest_time<'a>(&self, names: &'a [String], outdated: &[&String]) -> &'a str {
-        let outdated = BTreeSet::from_iter(outdated);
-        let kept = names.iter().filter(|name| !outdated.contains(name));
-        kept.filter_map(|name| self.order(name))
-            .min()
-            .map_or("", |(time, _)| time)
     }
 
     /// The snapshots to delete after the newest was saved: all but the last `keep`, and unfinished ones. Those that claim to
@@ -120,6 +100,8 @@ mod tests {
             "b/x-20250101T000000Z-1-bb.snap",
             "b/x-20250101T000000Z-1-bb.snap.part",
             "b/x-20200101T000000Z-1.snap",
+            "b/x-20230101T000000Z-9-aa.snap",
+            "b/x-20240101T000000Z-5-aa.snap",
             "b/x-y-20250101T000000Z-1.snap",
             "b/x-notes-of-a-user.snap",
         ];
@@ -129,13 +111,14 @@ mod tests {
             prefix: "b/x-".to_owned(),
             newest: newest.to_owned(),
             cluster: "aa".to_owned(),
-            unmarked_from: Some("20240101T000000Z".to_owned()),
+            owns_after: ("20240101T000000Z".to_owned(), 5),
+            owns_unmarked: true,
         };
         assert_eq!(series.outdated(&names, 2), [unfinished, unmarked]);
         assert_eq!(series.outdated(&names, 3), [unfinished]);
         series.kept_until = Some("20260101T000000Z".to_owned());
         assert_eq!(series.outdated(&names, 1), [unfinished, &names[1]]);
-        (series.unmarked_from, series.kept_until) = (None, None);
+        (series.owns_unmarked, series.kept_until) = (false, None);
         assert_eq!(series.outdated(&names, 2), [unfinished]);
         assert_eq!(time_text(0), "19700101T000000Z");
     }

@@ -91,8 +91,10 @@ pub(super) async fn delete_tokens(base: &Base) -> Result<(), Refusal> {
     let swept = Name::new(NamespaceId::ROOT, Class::Config).with("restored tokens");
     let mut txn = base.begin_local()?;
     let id = txn.hmac(HmacPurpose::RESTORED_TOKENS, &[]);
-    let mut is_done =
-        !txn.was_restored_since(0) || txn.get(&swept)?.is_some_and(|last| *last == id);
+    // The old tokens would cut the leases whose later expiry is not back yet.
+    let mut is_done = !txn.was_restored_since(0)
+        || txn.has_carried()?
+        || txn.get(&swept)?.is_some_and(|last| *last == id);
     drop(txn);
     let mut sweep = RestoredTokenSweep::default();
     while !is_done {

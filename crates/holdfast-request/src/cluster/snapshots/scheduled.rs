@@ -3,13 +3,11 @@
 //! Each snapshot is read back after it was written. Only then older ones are deleted.
 
 use super::archiver::ActiveChain;
-use super::destination::{BackupDestination, LAST_NAME, NodeDirectory};
+use super::destination::{BackupDestination, NodeDirectory};
 use super::retention::Series;
-use super::schedule::{self, Saved, Schedule};
+use super::schedule::{self, RetentionPromise, Saved, Schedule};
 use super::{Snapshots, snapshot};
 use crate::base::Base;
-use holdfast_barrier::snapshot::continuous::SegmentName;
-use holdfast_connectors::aws::s3::Lock;
 use holdfast_contract::{Purpose, Refusal, mounts};
 use holdfast_types::NamespaceId;
 use std::sync::Arc;
@@ -98,18 +96,12 @@ impl ScheduleSaver<'_> {
         {
             return Ok(());
         }
-        let created_ms = schedule::load_status(&mut txn, name)?.created_ms;
         let series = Series::new(
             format!("{}-", schedule.prefix()),
             snapshot.header(),
-            created_ms,
-        )
-        .keeping_until(txn.unconfirmed_jump().map(|jump| jump.from_ms));
+            RetentionPromise::load(&mut txn, name)?.owns_after(),
+        );
         let (start_ms, url) = (txn.stamp_ms(), destination.url(&series.newest));
-        let folder = schedule
-            .has_segments
-            .then(|| schedule.segment_folder(&txn))
-            .transpose()?;
         drop(txn);
         change_status(base, name, |status| status.begin(start_ms, &url)).await?;
         let result: Result<_, String> = async {
@@ -123,11 +115,9 @@ impl ScheduleSaver<'_> {
                 index: snapshot.header.index,
                 records: snapshot.end.records,
             };
-            Ok((
-                saved,
-                self.delete_outdated(&series, start_ms, folder, chain)
-                    .await?,
-            ))
+            // The snapshot counts, whatever happens to the older ones.
+            let pruned = self.prune(series, start_ms, chain).await;
+            Ok((saved, pruned.err()))
         }
         .await;
         match &result {
@@ -150,68 +140,6 @@ impl ScheduleSaver<'_> {
             status.end(schedule, end_ms, result.clone())
         })
         .await
-    }
-
-    /// Deletes snapshots, and then the segments before the oldest one that is left. The text says why some remain.
-    async fn delete_outdated(
-        &self,
-        series: &Series,
-        now_ms: u64,
-        folder: Option<String>,
-        chain: Option<&ActiveChain<'_>>,
-    ) -> Result<Option<String>, String> {
-        let names = self
-            .destination
-            .paths(&series.prefix, ""..LAST_NAME)
-            .await?;
-        let keep = match chain {
-            Some(_) => {
-                series.count_to_cover(&names, now_ms.saturating_sub(self.schedule.window_ms()))
-            }
-            None => usize::try_from(self.schedule.retain).unwrap_or(usize::MAX),
-        };
-        let outdated = series.outdated(&names, keep);
-        let locked = self.delete(&outdated, None).await?;
-        let mut warning = locked.map(|(left, why)| {
-            format!("Object Lock keeps {left} more than the {keep} snapshots to retain: {why}")
-        });
-        if let Some(folder) = folder {
-            let old = self
-                .destination
-                .paths(&folder, ""..series.oldest_time(&names, &outdated))
-                .await?;
-            let old: Vec<_> = old
-                .iter()
-                .filter(|path| SegmentName::parse(super::files::finished(path)).is_some())
-                .collect();
-            let locked = self.delete(&old, chain).await?;
-            warning = warning.or(locked
-                .map(|(left, why)| format!("Object Lock keeps {left} outdated segments: {why}")));
-        }
-        Ok(warning)
-    }
-
-    /// Returns how many are left because of Object Lock, and an example. The base of the next chain must not wait for this.
-    async fn delete(
-        &self,
-        oldest_first: &[&String],
-        chain: Option<&ActiveChain<'_>>,
-    ) -> Result<Option<(usize, String)>, String> {
-        let (mut left, mut reason) = (oldest_first.len(), None);
-        for name in oldest_first {
-            if chain.is_some_and(ActiveChain::has_ended) {
-                break;
-            }
-            match self.destination.remove(name).await? {
-                None => left -= 1,
-                Some(Lock::LegalHold) => reason = Some(format!("{name} has a legal hold")),
-                // Newer files are locked longer, and there can be thousands.
-                Some(Lock::Until(time)) => {
-                    return Ok(Some((left, format!("{name} is locked until {time}"))));
-                }
-            }
-        }
-        Ok(reason.map(|reason| (left, reason)))
     }
 }
 

@@ -287,6 +287,7 @@ fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 
 fn renew(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     check_older(ctx, call)?;
+    crate::cluster::members::carried::check(ctx.txn)?;
     let id = given_id(call)?;
     if tokens::is_of_tokens(id) && tokens::find(ctx, id)?.is_some() {
         return Err(invalid("tokens cannot be renewed through this endpoint"));

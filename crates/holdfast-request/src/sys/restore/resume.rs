@@ -4,12 +4,15 @@ use super::{check_denial, check_unlocked, is_dry_run, split};
 use crate::background::{jobs, retained};
 use crate::base::{migration, mount_copies};
 use crate::sys::remount;
-use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
-use holdfast_contract::{Call, MountEntry, RecordTopic, Refusal, Reply, SysContext, mounts};
+use holdfast_barrier::{FormatGate, Name, ScanGuard, Txn, TxnError};
+use holdfast_contract::{
+    Call, MountEntry, RecordMeaning, RecordTopic, Refusal, Reply, RestoreEffect, SysContext, mounts,
+};
 use holdfast_types::{NamespaceId, rfc3339};
 use holdfast_wire::undo::MountResume;
 use serde_json::json;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use zeroize::Zeroizing;
 
 /// Maximum number of lost revocations, and of lost keys, that resuming a mount names. It counts all of them.
 const NAMED_MAX: usize = 1_000;
@@ -28,8 +31,10 @@ pub(super) fn resume(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Ref
     }
     let saved_ms = mount_copies::saved_ms(ctx.txn, &entry)?;
     let saved = rfc3339(ctx.txn.date(saved_ms));
-    let topics = entry.kind(ctx.kinds).map_or(&[][..], |kind| kind.topics);
-    let (plan, has_original) = compare(ctx.txn, namespace.id, &entry, topics)?;
+    let (topics, meanings) = entry
+        .kind(ctx.kinds)
+        .map_or((&[][..], &[][..]), |kind| (kind.topics, kind.meanings));
+    let (plan, has_original) = compare(ctx.txn, namespace.id, &entry, topics, meanings)?;
     if !is_dry_run {
         migration::check(ctx.txn, entry.original.map_or(entry.id, |(_, id)| id))?;
         if !plan.others.is_empty() && call.fields.boolean("force") != Some(true) {
@@ -45,6 +50,9 @@ pub(super) fn resume(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Ref
             ..(*entry).clone()
         };
         mounts::replace(ctx.txn, namespace.id, &entry)?;
+        if let Some(numbered) = entry.kind(ctx.kinds).and_then(|kind| kind.numbered) {
+            skip_numbers(ctx.txn, namespace.id, &entry, numbered)?;
+        }
         jobs::run_now(ctx, namespace.id, &entry)?;
     }
     let mut reply = Reply::json(json!(plan));
@@ -66,15 +74,55 @@ pub(super) fn resume(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Ref
     Ok(reply)
 }
 
+/// Notes the numbers that only relatives have given, so that the mount does not give them again. See
+/// [`holdfast_contract::Kind::numbered`].
+fn skip_numbers(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    entry: &MountEntry,
+    (folder, lost): (&str, &str),
+) -> Result<(), TxnError> {
+    // Nodes of an earlier version cannot read a key with gaps.
+    if !txn.supports(FormatGate::CARRIED_PROMISES)? {
+        return Ok(());
+    }
+    let (own, mut highest) = (
+        mounts::prefix(namespace, entry.id),
+        BTreeMap::<String, u32>::new(),
+    );
+    for other in mount_copies::relatives(txn, entry)? {
+        for folder in [folder, lost] {
+            let roots = [
+                mounts::prefix(other.namespace.id, other.entry.id),
+                own.clone(),
+            ];
+            visit_different(txn, &roots.map(|root| root.with(folder)), |path, own, _| {
+                if let ([name, number], None) = (path, own) {
+                    let known = highest.entry(name.clone()).or_default();
+                    *known = number.parse().unwrap_or(0).max(*known);
+                }
+                Ok(())
+            })?;
+        }
+    }
+    highest.into_iter().try_for_each(|(name, number)| {
+        txn.put(
+            &own.clone().with(lost).with(name).with(number.to_string()),
+            Vec::new().into(),
+        )
+    })
+}
+
 /// What a mount lacks of its relatives, and whether the original is among them.
 fn compare(
     txn: &mut Txn,
     namespace: NamespaceId,
     entry: &MountEntry,
     topics: &[(&str, RecordTopic)],
+    meanings: &[(&str, RecordMeaning)],
 ) -> Result<(MountResume, bool), TxnError> {
     let (mut others, mut has_original) = (Vec::new(), false);
-    let (mut revocations, mut keys) = (BTreeSet::new(), BTreeSet::new());
+    let [mut revocations, mut keys, mut revived] = [(); 3].map(|()| BTreeSet::new());
     for other in mount_copies::relatives(txn, entry)? {
         let place = (other.namespace.id, other.entry.id);
         // A mount that is being purged has only a part of its records.
@@ -82,25 +130,54 @@ fn compare(
             continue;
         }
         has_original |= entry.original.is_none_or(|original| original == place);
+        let folders = |folder: &str| {
+            [place, (namespace, entry.id)]
+                .map(|(namespace, id)| mounts::prefix(namespace, id).with(folder))
+        };
         for (folder, topic) in topics {
-            let folders = [place, (namespace, entry.id)]
-                .map(|(namespace, id)| mounts::prefix(namespace, id).with(*folder));
+            let has_meaning = meanings.iter().any(|(known, _)| known == folder);
             match topic {
-                RecordTopic::Revocations => visit_missing(txn, &folders, |path| {
-                    revocations.extend(path.last().cloned())
-                })?,
-                RecordTopic::KeyVersions | RecordTopic::Keys => {
-                    visit_missing(txn, &folders, |path| keys.extend([path.join(" v")]))?
+                RecordTopic::Revocations => {
+                    visit_different(txn, &folders(folder), |path, own, _| {
+                        revocations.extend(path.last().filter(|_| own.is_none()).cloned());
+                        Ok(())
+                    })?
+                }
+                RecordTopic::KeyVersions | RecordTopic::Keys | RecordTopic::TotpKeys => {
+                    visit_different(txn, &folders(folder), |path, own, _| {
+                        let name = if path.is_empty() {
+                            (*folder).to_owned()
+                        } else {
+                            path.join(" v")
+                        };
+                        keys.extend((own.is_none() || !has_meaning).then_some(name));
+                        Ok(())
+                    })?
                 }
                 _ => {}
             }
         }
+        for (folder, meaning) in meanings {
+            visit_different(txn, &folders(folder), |path, own, theirs| {
+                for (topic, effect, name) in
+                    mount_copies::undone(*meaning, path, own, Some(theirs))?
+                {
+                    match (topic, effect) {
+                        (RecordTopic::Revocations, _) => {
+                            // An intermediate CA is also listed by its serial number alone.
+                            revocations.remove(name.split(' ').next().unwrap_or_default());
+                            revocations.insert(name)
+                        }
+                        (_, RestoreEffect::Revived) => revived.insert(name),
+                        _ => keys.insert(name),
+                    };
+                }
+                Ok(())
+            })?;
+        }
         if !other.entry.is_paused {
             let state = if other.is_disabled { " (deleted)" } else { "" };
-            others.push(format!(
-                "{}{}{state}",
-                other.namespace.path, other.entry.path
-            ));
+            others.push([&other.namespace.path, &other.entry.path, state].concat());
         }
     }
     let plan = MountResume {
@@ -110,28 +187,34 @@ fn compare(
         lost_revocations: revocations.into_iter().take(NAMED_MAX).collect(),
         lost_key_count: keys.len(),
         lost_keys: keys.into_iter().take(NAMED_MAX).collect(),
+        revived_key_count: Some(revived.len()),
+        revived_keys: Some(revived.into_iter().take(NAMED_MAX).collect()),
     };
     Ok((plan, has_original))
 }
 
-/// Visits the records that only the first of two folders has.
-fn visit_missing(
+/// Visits the records at and below the first name that the second lacks or has with another content: their paths, then the
+/// second's content, then the first's.
+fn visit_different(
     txn: &mut Txn,
     [theirs, own]: &[Name; 2],
-    mut visit: impl FnMut(&[String]),
+    mut visit: impl FnMut(
+        &[String],
+        Option<Zeroizing<Vec<u8>>>,
+        Zeroizing<Vec<u8>>,
+    ) -> Result<(), TxnError>,
 ) -> Result<(), TxnError> {
-    let mut cursor = Vec::new();
-    while let page @ [_, ..] =
-        &txn.next_below(theirs, &mut cursor, NAMED_MAX, ScanGuard::PointInTime)?[..]
-    {
-        for path in page {
-            if txn
-                .peek(&own.clone().with_all(path.iter().map(String::as_str)))?
-                .is_none()
-            {
-                visit(path);
+    let (mut cursor, mut page) = (Vec::new(), vec![Vec::new()]);
+    while !page.is_empty() {
+        for path in &page {
+            let mut read =
+                |folder: &Name| txn.peek(&folder.clone().with_all(path.iter().map(String::as_str)));
+            let own = read(own)?;
+            if let Some(theirs) = read(theirs)?.filter(|theirs| own.as_ref() != Some(theirs)) {
+                visit(path, own, theirs)?;
             }
         }
+        page = txn.next_below(theirs, &mut cursor, NAMED_MAX, ScanGuard::PointInTime)?;
     }
     Ok(())
 }

@@ -36,7 +36,7 @@ async fn step(cluster: &TestCluster, saved: &Saved, body: &mut Json) -> Result<b
     Ok(data["complete"] == true)
 }
 
-async fn restore_mount(
+pub(super) async fn restore_mount(
     cluster: &TestCluster,
     saved: &Saved,
     mut body: Json,
@@ -250,6 +250,11 @@ async fn mount_that_the_snapshot_only_retains_is_restored_without_later_keys() {
             .unwrap();
         assert_eq!(plan["lost_keys"], json!(["k v2"]));
     }
+    cluster
+        .post(RESUME, json!({ "mount": "c", "force": true }))
+        .await;
+    let rotated = cluster.post("c/keys/k/rotate", json!({})).await;
+    assert_eq!(rotated.data.unwrap()["latest_version"], 3);
     let token = cluster
         .token_with(r#"path "*" { policy = "sudo" } path "sys/mounts/b" { policy = "deny" }"#)
         .await;

@@ -6,7 +6,7 @@ use crate::sys::snapshots::{Saved, send};
 use holdfast_wire::undo::{RecoveryStatus, RestoreDifference, RestorePreview};
 use serde_json::{from_value, json};
 
-async fn preview(cluster: &TestCluster, saved: &Saved) -> RestorePreview {
+pub(super) async fn preview(cluster: &TestCluster, saved: &Saved) -> RestorePreview {
     let reply = send(
         &saved.node,
         &cluster.root,
@@ -57,7 +57,7 @@ async fn differences_are_named_before_and_after_a_restore() {
         ]
     );
 
-    let token = saved.restore(&cluster).await;
+    let token = saved.restore_without_upkeep(&cluster, &saved.state).await;
     let status = async || {
         from_value::<RecoveryStatus>(saved.node.data(&token, "sys/restore/status").await.into())
             .unwrap()

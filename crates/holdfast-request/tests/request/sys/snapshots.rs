@@ -163,7 +163,7 @@ async fn create_operator(cluster: &TestCluster) {
 pub(crate) struct Saved {
     pub(crate) node: Node,
     pub(crate) state: Vec<u8>,
-    _dir: TempDir,
+    pub(crate) dir: TempDir,
 }
 
 impl Saved {
@@ -174,16 +174,39 @@ impl Saved {
         Self {
             state: save(&node),
             node,
-            _dir: dir,
+            dir,
         }
     }
 
     /// Restores the state. Returns the token of a user who may do everything.
     pub(crate) async fn restore(&self, cluster: &TestCluster) -> String {
-        expect_ok(restore(&self.node, &cluster.root, "10.0.0.1", &self.state, true).await);
+        self.restore_file(cluster, &self.state).await
+    }
+
+    pub(crate) async fn restore_file(&self, cluster: &TestCluster, file: &[u8]) -> String {
+        self.replace_state(cluster, file).await;
+        self.node.0.restore_members("").await.unwrap();
+        self.log_in().await
+    }
+
+    /// Leaves the carried data where it is.
+    pub(crate) async fn restore_without_upkeep(
+        &self,
+        cluster: &TestCluster,
+        file: &[u8],
+    ) -> String {
+        self.replace_state(cluster, file).await;
+        self.log_in().await
+    }
+
+    async fn replace_state(&self, cluster: &TestCluster, file: &[u8]) {
+        expect_ok(restore(&self.node, &cluster.root, "10.0.0.1", file, true).await);
         self.node
             .post("", "sys/unseal", json!({ "key": cluster.share }))
             .await;
+    }
+
+    async fn log_in(&self) -> String {
         let body = json!({ "password": "a long password" });
         let login = self.node.post("", "auth/userpass/login/op", body).await;
         login.auth.unwrap().client_token

@@ -12,6 +12,8 @@ use crate::kit::{confirmed, correctable, done, generated};
 use crate::reply::Reply;
 use crate::text::{plain, span};
 use futures::future::join_all;
+use holdfast_wire::ScheduleRetention;
+use serde::Deserialize as _;
 use serde_json::{Value as Json, json};
 
 const HOME: &str = "/ui/admin/snapshots";
@@ -20,6 +22,7 @@ const CONFIG: &str = "sys/storage/raft/snapshot-auto/config";
 const STATUS: &str = "sys/storage/raft/snapshot-auto/status";
 const RUN: &str = "sys/storage/raft/snapshot-auto/run";
 const RESUME: &str = "sys/outbound/resume";
+const SHORTENS: &str = "deletes the older backups at once";
 /// Rights on any new schedule are taken from those on this one.
 const EXAMPLE: &str = "sys/storage/raft/snapshot-auto/config/NAME";
 
@@ -36,13 +39,29 @@ static SCHEDULE: &[Field] = &[
     .check(),
     field("storage_type", "Storage").value("aws-s3").choice(&[
         ("aws-s3", "An S3 bucket"),
+        ("azure-blob", "A container of Azure Blob Storage"),
+        ("google-gcs", "A bucket of Google Cloud Storage"),
         ("local", "The leader's own disk, which is lost with it"),
     ]),
-    field("aws_s3_bucket", "Bucket"),
+    field("aws_s3_bucket", "S3 bucket"),
     field("aws_s3_region", "Region of the bucket").help("The default is us-east-1."),
     field("aws_access_key_id", "Access key ID")
         .help("Without a key, the leader's AWS identity is used."),
     field("aws_secret_access_key", "Secret access key").secret(),
+    field("azure_account_name", "Azure storage account").folded(),
+    field("azure_container_name", "Azure container").folded(),
+    field("azure_account_key", "Key of the storage account")
+        .help("Without a key, the leader's Azure identity is used.")
+        .secret()
+        .folded(),
+    field("google_gcs_bucket", "Google Cloud bucket").folded(),
+    field(
+        "google_service_account_key",
+        "JSON key of the service account",
+    )
+    .help("Without a key, the leader's Google identity is used.")
+    .secret()
+    .folded(),
     field("path_prefix", "Folder").folded(),
     field("aws_s3_endpoint", "Endpoint of S3-compatible storage").folded(),
 ];
@@ -96,12 +115,35 @@ pub(super) async fn answer(
         "Restore",
         restore::HOME,
     );
-    with_failure(page, browser, failure, &["schedule", "resume-outbound"])
-        .with_if(seal["outbound_paused"] == true && may(RESUME), &resume)
-        .with(&schedules)
-        .with_if(may(EXAMPLE), &schedule)
-        .with_if(may_sudo(&rights, SNAPSHOT, "read"), &download)
-        .show(browser)
+    with_failure(
+        page,
+        browser,
+        failure,
+        &["schedule", "retention", "resume-outbound"],
+    )
+    .with_if(seal["outbound_paused"] == true && may(RESUME), &resume)
+    .with(&schedules)
+    .with_if(may(EXAMPLE), &schedule)
+    .with_if(may(EXAMPLE), &retention_editor(browser, failure))
+    .with_if(may_sudo(&rights, SNAPSHOT, "read"), &download)
+    .show(browser)
+}
+
+fn retention_editor<'a>(browser: &'a Browser<'a>, failure: Option<&Failure>) -> Editor<'a> {
+    let retention = Editor::new(browser, "retention", "Change the retention")
+        .title("Retention of a schedule")
+        .intro("A schedule keeps this many intervals. If the change deletes history, you are told how much, and asked first.")
+        .closed()
+        .input(Input::text("name", "Name").required())
+        .input(Input::text("retain", "Snapshots to keep").required())
+        .input(Input::text("hours", "Hours between snapshots").placeholder("as before"));
+    let is_asked = browser.action() == "retention"
+        && (browser.form.has("confirm") || failure.is_some_and(|it| it.text().contains(SHORTENS)));
+    let retention = match is_asked {
+        true => retention.confirm(browser.form.trimmed("name")),
+        false => retention,
+    };
+    retention.failed(failure)
 }
 
 async fn act(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure> {
@@ -116,6 +158,7 @@ async fn act(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure
             client.write(&path, fields::body(browser, SCHEDULE)).await?;
             done(HOME, "made")
         }
+        "retention" => change_retention(browser, client).await,
         "run" => {
             let path = format!("{RUN}/{}", segment(browser, "name")?);
             client.write(&path, json!({})).await?;
@@ -135,6 +178,36 @@ async fn act(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure
         }
         _ => Err(Failure::no_page()),
     }
+}
+
+/// A change that deletes history is refused with its effect, until the form has confirmed it.
+async fn change_retention(browser: &Browser<'_>, client: Client<'_>) -> Result<Reply, Failure> {
+    let name = segment(browser, "name")?;
+    let path = format!("{CONFIG}/{name}");
+    let old = ScheduleRetention::deserialize(&client.read(&path).await?);
+    let old = old.map_err(|_| Failure::field("name", "is not the name of a schedule"))?;
+    let interval = match browser.form.trimmed("hours") {
+        "" => Ok(old.interval),
+        hours => hours.parse::<u32>().map(|hours| u64::from(hours) * 3600),
+    };
+    let retain = browser.form.trimmed("retain").parse();
+    let new = ScheduleRetention {
+        interval: interval.map_err(|_| Failure::field("hours", "must be a whole number"))?,
+        retain: retain.map_err(|_| Failure::field("retain", "must be a number"))?,
+        ..old
+    };
+    let shortening = old.shortening(new);
+    if let Some(shortening) = &shortening {
+        confirmed(browser, name).map_err(|_| {
+            Failure::invalid(&format!(
+                "This {shortening}, and {SHORTENS}. Nothing was changed yet."
+            ))
+        })?;
+    }
+    let body =
+        json!({ "interval": new.interval, "retain": new.retain, "prune": shortening.is_some() });
+    client.write(&path, body).await?;
+    done(HOME, "ok")
 }
 
 async fn schedules(browser: &Browser<'_>, client: Client<'_>) -> Result<List, Failure> {
@@ -164,6 +237,7 @@ async fn row(browser: &Browser<'_>, client: Client<'_>, name: &str) -> Row {
     notes.extend((settings["continuous"] == true).then(|| "continuous".to_owned()));
     for field in [
         "archive_error",
+        "archive_damage",
         "last_snapshot_url",
         "last_snapshot_error",
         "last_retention_warning",
@@ -192,6 +266,7 @@ fn state(settings: &Json, status: &Json) -> (&'static str, &'static str) {
     match time(&status["last_snapshot_time"]) {
         _ if error.starts_with("paused") => ("bad", "paused"),
         _ if !error.is_empty() || !plain(&status["archive_error"]).is_empty() => ("bad", "failing"),
+        _ if !plain(&status["archive_damage"]).is_empty() => ("bad", "damaged"),
         None => ("warn", "no snapshot yet"),
         Some(last) if -last.seconds_left() > overdue_s => ("bad", "overdue"),
         Some(_) => ("good", "saved"),

@@ -1,11 +1,14 @@
 //! `holdfast operator snapshot`.
 
+mod inventory;
 mod list;
 mod location;
+mod moment;
 mod partial;
 mod point;
 mod restore;
 mod schedule;
+mod search;
 mod secrets;
 
 use crate::cli::EXIT_REFUSED;
@@ -13,13 +16,14 @@ use crate::cmd::ceremony::describe::grouped;
 use crate::failure::{Failure, cannot};
 use crate::input;
 use crate::new_file::{self, WriteMode};
-use crate::output::{one_line, plain_text, print_stderr};
+use crate::output::{plain_text, print_stderr};
 use crate::response::elements;
 use crate::session::Session;
 use clap::{Args, Subcommand};
 use holdfast_barrier::snapshot::continuous::{RestorePoint, fold_bundle, is_bundle};
 use holdfast_barrier::snapshot::{Snapshot, SnapshotEnd, SnapshotError, SnapshotHeader};
 use holdfast_client::{CallError, FileBody, Request};
+use holdfast_connectors::bucket::Bucket;
 use holdfast_types::rfc3339;
 use serde_json::{Map, Value as Json, json};
 use std::fs::File;
@@ -50,14 +54,14 @@ pub(crate) struct OneFile {
 
 #[derive(Args)]
 pub(crate) struct Source {
-    /// Snapshot file, or s3://BUCKET/KEY, which this machine reads with its own AWS credentials.
-    /// With --at, the directory or s3://BUCKET/FOLDER/ of a continuous backup.
+    /// Snapshot file: a path, s3://BUCKET/KEY, az://ACCOUNT/CONTAINER/KEY or gs://BUCKET/KEY, which
+    /// this machine reads with its own credentials. With --at, the folder of a continuous backup.
     file: PathBuf,
     /// The point of a continuous backup: `latest`, a log index, or a time with a zone, such as
     /// 2027-01-05T14:02:00Z.
-    #[arg(long, value_name = "POINT", value_parser = point::parse)]
+    #[arg(long, value_name = "POINT", value_parser = moment::parse)]
     at: Option<RestorePoint>,
-    /// The timeline, if several have that point. `snapshot list` shows them.
+    /// The timeline, if several have that point, or the folder has several clusters. `snapshot list` shows them.
     #[arg(long, value_name = "ID", requires = "at")]
     timeline: Option<String>,
     #[command(flatten)]
@@ -67,7 +71,9 @@ pub(crate) struct Source {
 impl Source {
     async fn open(&self) -> Result<File, Failure> {
         match self.file.to_string_lossy() {
-            url if url.starts_with(location::SCHEME) => self.storage.fetch(&url).await,
+            url if Bucket::is_location(&url) || url.contains("://") && !self.file.exists() => {
+                self.storage.fetch(&url).await
+            }
             folder if self.file.is_dir() => Err(location::no_snapshot(&folder)),
             _ => File::open(&self.file).map_err(cannot("open", &self.file)),
         }
@@ -77,7 +83,8 @@ impl Source {
     async fn checked(&self) -> Result<(File, Snapshot), Failure> {
         let Some(at) = self.at else {
             let file = self.open().await?;
-            return check(&self.file, &file).map(|snapshot| (file, snapshot));
+            let snapshot = fold(&file).map_err(|why| invalid(&self.file, &why))?;
+            return Ok((file, snapshot));
         };
         if self.file.is_file() {
             return Err(Failure::local(
@@ -87,23 +94,7 @@ impl Source {
         let location = self
             .storage
             .locate(&self.file.to_string_lossy(), &Json::Null)?;
-        let plan = point::plan(&location, at, self.timeline.as_deref()).await?;
-        let (file, base) = (
-            Box::pin(point::fetch(&location, &plan)).await?,
-            location.url(&plan.base),
-        );
-        print_stderr(&one_line(&format!(
-            "Checking {base} and its segments ({})...",
-            plan.objects.len() - 1
-        )));
-        let snapshot = check(Path::new(&base), &file).map_err(|failure| failure.with_hint("If that base is damaged, move it out of the archive to restore from an earlier one."))?;
-        print_stderr(&format!(
-            "The last change is of {}. To get the same state again: --at {} --timeline {}",
-            rfc3339(snapshot.header.date()),
-            snapshot.header.index,
-            plan.objects[0].timeline
-        ));
-        Ok((file, snapshot))
+        Box::pin(point::checked(&location, at, self.timeline.as_deref())).await
     }
 }
 
@@ -235,8 +226,8 @@ impl SnapshotCommand {
 
 impl OneFile {
     async fn save(&self, session: &Session) -> Result<(), Failure> {
-        if self.file.to_string_lossy().starts_with(location::SCHEME) {
-            let hint = "A schedule saves to S3: holdfast operator snapshot schedule set";
+        if Bucket::is_location(&self.file.to_string_lossy()) {
+            let hint = "A schedule saves to a bucket: holdfast operator snapshot schedule set";
             return Err(Failure::local("this command saves only to a file").with_hint(hint));
         }
         // Vault's CLI replaces the file. That happens here once the new snapshot is verified.
@@ -325,13 +316,13 @@ fn length_of(file: &File) -> u64 {
     file.metadata().map_or(0, |metadata| metadata.len())
 }
 
-fn check(path: &Path, file: &File) -> Result<Snapshot, Failure> {
+/// Checks a snapshot, or folds a bundle.
+fn fold(file: &File) -> Result<Snapshot, SnapshotError> {
     let mut source = BufReader::new(file);
-    let checked = match is_bundle(source.fill_buf().map_err(cannot("read", path))?) {
+    match is_bundle(source.fill_buf()?) {
         true => fold_bundle(source, std::io::sink(), &tempfile::tempfile, None),
         false => Snapshot::check(source),
-    };
-    checked.map_err(|why| invalid(path, &why))
+    }
 }
 
 fn invalid(path: &Path, why: &SnapshotError) -> Failure {

@@ -129,7 +129,7 @@ impl Restore {
         let mut shown = verified(snapshot, length_of(file));
         let unknown = || {
             format!(
-                "All changes after {} are lost: key versions, revocations, deleted logins, incidents, root passwords and leases can be among them.",
+                "All changes after {} are lost: key versions, revocations, deleted logins, incidents, root passwords and leases can be among them. Renewals are lost too, so each lease that has expired by its time in the snapshot is revoked with its account: at the unseal, or in another cluster at `operator resume`.",
                 rfc3339(snapshot.header.date())
             )
         };

@@ -1,5 +1,6 @@
 //! `holdfast operator snapshot schedule`.
 
+use super::location::bucket_at;
 use crate::failure::Failure;
 use crate::input;
 use crate::output::{one_line, plain_text, print_stderr};
@@ -7,9 +8,13 @@ use crate::response::{data_of, short_time, without_nulls};
 use crate::session::Session;
 use clap::{Args, Subcommand};
 use holdfast_client::Request;
-use holdfast_wire::ArchiveProbe;
+use holdfast_connectors::bucket::{Bucket, StorageService};
+use holdfast_types::parse_duration;
+use holdfast_wire::{ArchiveProbe, ScheduleRetention};
 use serde::Deserialize as _;
 use serde_json::{Map, Value as Json, json};
+use std::io::IsTerminal as _;
+use std::path::PathBuf;
 
 const CONFIG: &str = "sys/storage/raft/snapshot-auto/config";
 const STATUS: &str = "sys/storage/raft/snapshot-auto/status";
@@ -42,7 +47,7 @@ pub(crate) enum Schedule {
 /// Create or update a schedule. The first snapshot is saved immediately.
 ///
 /// An update of a continuous schedule, or with --continuous, changes only what you pass. Any other
-/// update resets --keep and the destination to their defaults.
+/// update resets --keep and the destination to their defaults, and needs --to for a bucket.
 #[derive(Args)]
 pub(crate) struct Set {
     /// Name of the schedule.
@@ -57,20 +62,34 @@ pub(crate) struct Set {
     /// Number of snapshots to retain; 24 by default. A continuous backup retains this many intervals.
     #[arg(long, value_name = "COUNT")]
     keep: Option<u32>,
-    /// Destination: s3://BUCKET/FOLDER, or a folder in the leader's snapshot directory, which is on
-    /// its local disk unless configured otherwise.
+    /// Delete now what the new retention does not cover, without asking. Otherwise a terminal asks,
+    /// and in a script existing files stay for the old period.
+    #[arg(long)]
+    prune: bool,
+    /// Destination: s3://BUCKET/FOLDER, az://ACCOUNT/CONTAINER/FOLDER, gs://BUCKET/FOLDER, or a folder
+    /// in the leader's snapshot directory, which is on its local disk unless configured otherwise.
     #[arg(long, value_name = "TARGET")]
     to: Option<String>,
-    /// Region of the bucket.
+    /// Region of the S3 bucket.
     #[arg(long, value_name = "REGION")]
     region: Option<String>,
-    /// Endpoint of an S3-compatible object store other than AWS.
+    /// Endpoint of the store, if it is not the cloud's.
     #[arg(long, value_name = "URL")]
     endpoint: Option<String>,
-    /// Access key ID. The secret access key is prompted for, or read from standard input.
+    /// Put the name of the S3 bucket before the host of the endpoint, for stores that require that.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    virtual_hosted: Option<bool>,
+    /// Access key ID for S3. The secret access key is prompted for, or read from standard input.
     /// A schedule without a key uses the leader's AWS identity.
     #[arg(long, value_name = "ID")]
     access_key: Option<String>,
+    /// Use a key of the Azure storage account, which is prompted for, or read from standard input.
+    /// A schedule without a key uses the leader's Azure identity.
+    #[arg(long, value_name = "-", num_args = 0..=1, default_missing_value = "-")]
+    account_key: Option<String>,
+    /// JSON key of a Google service account. A schedule without a key uses the leader's Google identity.
+    #[arg(long, value_name = "FILE")]
+    service_account_key: Option<PathBuf>,
 }
 
 impl Schedule {
@@ -104,53 +123,167 @@ impl Schedule {
 }
 
 impl Set {
-    /// Whether omitted flags keep their values. A default would move or shorten the archive.
-    async fn is_partial(&self, session: &Session, path: &str) -> Result<bool, Failure> {
+    /// The present settings; null if there are none, or the caller may not read them.
+    async fn known(&self, session: &Session, path: &str) -> Result<Json, Failure> {
         if session.prints_curl() {
-            return Ok(self.every.is_none());
+            return Ok(Json::Null);
         }
         match session.client.call(Request::get(path)).await {
-            Ok(known) => Ok(self.continuous.is_some()
-                || data_of(&known).get("continuous") == Some(&Json::Bool(true))),
+            Ok(known) => Ok(data_of(&known)),
             Err(error)
                 if error.status() == Some(404)
                     || error.status() == Some(403) && self.continuous.is_none() =>
             {
-                Ok(false)
+                Ok(Json::Null)
             }
             Err(error) => Err(error.into()),
         }
     }
 
+    /// The fields that `--to` stands for.
+    fn target(&self) -> Result<Json, Failure> {
+        let Some(to) = &self.to else {
+            return Ok(json!({}));
+        };
+        let Some((Bucket { name, service, .. }, folder)) = bucket_at(to)? else {
+            return Ok(json!({ "storage_type": "local", "path_prefix": to }));
+        };
+        let mut body = match service {
+            StorageService::S3(_) => json!({ "storage_type": "aws-s3", "aws_s3_bucket": name }),
+            StorageService::Azure(account) => {
+                json!({ "storage_type": "azure-blob", "azure_account_name": account.name, "azure_container_name": name })
+            }
+            StorageService::Google(_) => {
+                json!({ "storage_type": "google-gcs", "google_gcs_bucket": name })
+            }
+        };
+        body["path_prefix"] = folder.trim_end_matches('/').into();
+        Ok(body)
+    }
+
+    /// Adds the endpoint and the credentials of this kind of store. The flags of another kind are refused, because the schedule
+    /// would use the leader's identity instead.
+    fn add_access(&self, kind: &str, body: &mut Json) -> Result<(), Failure> {
+        let has_region = self
+            .region
+            .as_ref()
+            .is_some_and(|region| !region.is_empty());
+        for (is_given, flag, own) in [
+            (
+                kind != "local" && (has_region || self.access_key.is_some()),
+                "--region or --access-key",
+                "aws-s3",
+            ),
+            (
+                self.virtual_hosted == Some(true),
+                "--virtual-hosted",
+                "aws-s3",
+            ),
+            (self.account_key.is_some(), "--account-key", "azure-blob"),
+            (
+                self.service_account_key.is_some(),
+                "--service-account-key",
+                "google-gcs",
+            ),
+        ] {
+            if is_given && kind != own {
+                return Err(Failure::local(format!(
+                    "{flag} is for the storage type {own}, but the destination is {kind}"
+                )));
+            }
+        }
+        let secret = |prompt| {
+            input::secret(stdin_unless_terminal(), prompt).map(|secret| Json::from(secret.as_str()))
+        };
+        match kind {
+            "local" => {}
+            "azure-blob" => {
+                body["azure_endpoint"] = self.endpoint.as_deref().into();
+                // The parser would repeat a key in its error, so the flag takes one.
+                if self.account_key.as_ref().is_some_and(|value| value != "-") {
+                    return Err(Failure::local(
+                        "--account-key takes no key, because other users can see arguments",
+                    )
+                    .with_hint("Pass the flag alone. Then type the key, or pipe it in."));
+                } else if self.account_key.is_some() {
+                    body["azure_account_key"] = secret("Key of the storage account (hidden): ")?;
+                }
+            }
+            "google-gcs" => {
+                body["google_endpoint"] = self.endpoint.as_deref().into();
+                if let Some(file) = &self.service_account_key {
+                    body["google_service_account_key"] = input::file_text(file)?.as_str().into();
+                }
+            }
+            _ => {
+                body["aws_s3_region"] = self.region.as_deref().into();
+                body["aws_s3_endpoint"] = self.endpoint.as_deref().into();
+                body["aws_s3_virtual_hosted_style"] = self.virtual_hosted.into();
+                if let Some(id) = &self.access_key {
+                    body["aws_access_key_id"] = id.as_str().into();
+                    body["aws_secret_access_key"] = secret("Secret access key (hidden): ")?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// What the change deletes, if the files stay where they are.
+    fn shortening(&self, known: &Json, target: &Json) -> Option<String> {
+        let old = ScheduleRetention::deserialize(known).ok()?;
+        let is_same = |(field, value): (&String, &Json)| known[field] == *value;
+        target.as_object()?.iter().all(is_same).then_some(())?;
+        old.shortening(ScheduleRetention {
+            interval: self.every.as_deref().map_or(Some(old.interval), |every| {
+                Some(parse_duration(every).ok()?.as_secs())
+            })?,
+            retain: self.keep.unwrap_or(old.retain),
+            continuous: self.continuous.unwrap_or(old.continuous),
+        })
+    }
+
     async fn run(mut self, session: &Session) -> Result<(), Failure> {
         let path = format!("{CONFIG}/{}", self.name);
-        if !self.is_partial(session, &path).await? {
+        let known = self.known(session, &path).await?;
+        // Whether omitted flags keep their values. A default would move or shorten the archive.
+        let is_partial = match known {
+            Json::Null => session.prints_curl() && self.every.is_none(),
+            _ => self.continuous.is_some() || known["continuous"] == true,
+        };
+        if let Some(bucket) = destination(&known).filter(|_| !is_partial && self.to.is_none()) {
+            let text = format!(
+                "without --to, this would move the schedule from {bucket} to the leader's own disk"
+            );
+            return Err(Failure::local(one_line(&text)).with_hint("Repeat --to with its --region and --endpoint. For the leader's disk, pass --to ''."));
+        }
+        if !is_partial {
             self.keep.get_or_insert(DEFAULT_KEEP);
             for text in [&mut self.to, &mut self.region, &mut self.endpoint] {
                 text.get_or_insert_default();
             }
+            self.virtual_hosted = self
+                .virtual_hosted
+                .or_else(|| (known["aws_s3_virtual_hosted_style"] == true).then_some(false));
         }
-        let mut body =
-            json!({ "interval": self.every, "retain": self.keep, "continuous": self.continuous });
-        if let Some(target) = self.to.as_ref().and_then(|to| to.strip_prefix("s3://")) {
-            let (bucket, folder) = target.split_once('/').unwrap_or((target, ""));
-            body["storage_type"] = "aws-s3".into();
-            body["aws_s3_bucket"] = bucket.into();
-            body["path_prefix"] = folder.into();
-        } else if let Some(folder) = self.to {
-            body["storage_type"] = "local".into();
-            body["path_prefix"] = folder.into();
+        let mut body = self.target()?;
+        if let Some(shortening) = self
+            .shortening(&known, &body)
+            .filter(|_| !self.prune && std::io::stdin().is_terminal())
+        {
+            input::confirm(
+                &format!("This {shortening}. Delete the older backups now?"),
+                false,
+            )?;
+            self.prune = true;
         }
-        if body["storage_type"] != "local" {
-            body["aws_s3_region"] = self.region.into();
-            body["aws_s3_endpoint"] = self.endpoint.into();
-            if let Some(id) = self.access_key {
-                let secret =
-                    input::secret(stdin_unless_terminal(), "Secret access key (hidden): ")?;
-                body["aws_access_key_id"] = id.into();
-                body["aws_secret_access_key"] = secret.as_str().into();
-            }
-        }
+        let kind = [&body, &known]
+            .into_iter()
+            .find_map(|settings| settings["storage_type"].as_str());
+        let kind = kind.unwrap_or("aws-s3").to_owned();
+        self.add_access(&kind, &mut body)?;
+        (body["interval"], body["retain"]) = (self.every.into(), self.keep.into());
+        (body["continuous"], body["prune"]) =
+            (self.continuous.into(), self.prune.then_some(true).into());
         let request = Request::post(&path, without_nulls(&body).into());
         let response = session
             .call(request)
@@ -161,6 +294,12 @@ impl Set {
         {
             return Err(Failure::local(
                 "the schedule is set, but this server has no continuous backup",
+            )
+            .with_hint("Upgrade all nodes, and run the command again."));
+        }
+        if response["warnings"].to_string().contains("virtual_hosted") {
+            return Err(Failure::local(
+                "the schedule is set, but this server has no virtual-hosted URLs",
             )
             .with_hint("Upgrade all nodes, and run the command again."));
         }
@@ -175,6 +314,8 @@ fn with_flags(text: &str) -> String {
         ("retain", "--keep"),
         ("path_prefix", "--to"),
         ("aws_s3_bucket", "--to"),
+        ("azure_account_key", "--account-key"),
+        ("google_service_account_key", "--service-account-key"),
     ];
     flags.iter().fold(text.to_owned(), |text, (field, flag)| {
         text.replace(&format!("\"{field}\""), &format!("\"{field}\" ({flag})"))
@@ -183,8 +324,26 @@ fn with_flags(text: &str) -> String {
 
 /// Reads from standard input if nobody can type.
 fn stdin_unless_terminal() -> Option<&'static str> {
-    use std::io::IsTerminal;
     (!std::io::stdin().is_terminal()).then_some("-")
+}
+
+/// The folder in which a schedule saves, with a final slash; `None` for the nodes' own disks.
+pub(super) fn destination(settings: &Json) -> Option<String> {
+    let text = |field: &str| settings[field].as_str().unwrap_or_default();
+    let bucket = match text("storage_type") {
+        "aws-s3" => format!("s3://{}", text("aws_s3_bucket")),
+        "azure-blob" => format!(
+            "az://{}/{}",
+            text("azure_account_name"),
+            text("azure_container_name")
+        ),
+        "google-gcs" => format!("gs://{}", text("google_gcs_bucket")),
+        _ => return None,
+    };
+    Some(match text("path_prefix") {
+        "" => format!("{bucket}/"),
+        folder => format!("{bucket}/{folder}/"),
+    })
 }
 
 /// Each schedule with its name, its settings and its status.
@@ -272,8 +431,16 @@ async fn list(session: &Session) -> Result<(), Failure> {
                 failure.unwrap_or_default()
             )))?;
         }
-        let warning = one["last_retention_warning"].as_str().unwrap_or_default();
-        if !warning.is_empty() {
+        let held = one["retention_held_until"].as_str();
+        let held = held.map(|until| format!("existing files stay until {until}, after a restore or a shorter retention; `schedule set --prune` ends that"));
+        let warnings =
+            ["archive_damage", "last_retention_warning"].map(|field| one[field].as_str());
+        for warning in warnings
+            .into_iter()
+            .chain([held.as_deref()])
+            .flatten()
+            .filter(|text| !text.is_empty())
+        {
             print_stderr(&one_line(&format!(
                 "{}: {warning}",
                 plain_text(&one["name"])

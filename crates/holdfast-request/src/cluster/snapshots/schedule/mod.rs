@@ -1,13 +1,20 @@
 //! Snapshot schedules: where they are stored, and which of them run.
 
+mod carried;
+mod promise;
 mod routes;
 mod settings;
 mod status;
+mod storage;
 
+pub(crate) use carried::CarriedSchedules;
+pub(crate) use promise::{RetentionPromise, namesakes, shared_with};
 pub(crate) use routes::ROUTES;
 pub(crate) use settings::{NAME, Schedule};
 pub(crate) use status::{Saved, Status};
 
+use super::archive_audit::ArchiveAudit;
+use super::archive_status::ArchiveStatus;
 use holdfast_barrier::{Name, ScanGuard, Txn, TxnError};
 use holdfast_types::{Class, NamespaceId};
 use std::sync::Arc;
@@ -28,6 +35,17 @@ fn status_name(name: &str) -> Name {
     root().with("status").with(name)
 }
 
+/// All records of a schedule, its settings first. A restore carries them in this order.
+fn record_names(name: &str) -> [Name; 5] {
+    [
+        config_name(name),
+        status_name(name),
+        RetentionPromise::name(name),
+        ArchiveStatus::name(name),
+        ArchiveAudit::name(name),
+    ]
+}
+
 pub(crate) fn load_status(txn: &mut Txn, name: &str) -> Result<Status, TxnError> {
     let status = txn.load::<Status>(&status_name(name))?;
     Ok(status.map_or_else(Status::default, |status| (*status).clone()))
@@ -41,7 +59,7 @@ pub(crate) fn load(txn: &mut Txn, name: &str) -> Result<Option<Arc<Schedule>>, T
     txn.load(&config_name(name))
 }
 
-fn names(txn: &mut Txn) -> Result<Vec<String>, TxnError> {
+pub(super) fn names(txn: &mut Txn) -> Result<Vec<String>, TxnError> {
     let found = txn.list(&configs(), ScanGuard::PointInTime)?;
     Ok(found.into_iter().map(|child| child.segment).collect())
 }
@@ -121,12 +139,14 @@ pub(crate) fn obstacle_for_holders(txn: &mut Txn) -> Result<Option<&'static str>
 
 /// Makes all schedules due, so that the newest backups have the present keys.
 pub(crate) fn run_all(txn: &mut Txn) -> Result<(), TxnError> {
-    for name in names(txn)? {
-        let status = Status {
-            next_ms: txn.now_ms(),
-            ..load_status(txn, &name)?
-        };
-        store_status(txn, &name, &status)?;
-    }
-    Ok(())
+    names(txn)?.iter().try_for_each(|name| run(txn, name))
+}
+
+/// Makes a schedule due.
+pub(super) fn run(txn: &mut Txn, name: &str) -> Result<(), TxnError> {
+    let status = Status {
+        next_ms: txn.now_ms(),
+        ..load_status(txn, name)?
+    };
+    store_status(txn, name, &status)
 }

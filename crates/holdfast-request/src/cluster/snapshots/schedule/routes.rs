@@ -1,8 +1,15 @@
 //! The routes that configure snapshot schedules and show their status.
 
+use super::promise::leave;
 use super::settings::SETTINGS;
-use super::{NAME, Schedule, config_name, load, load_status, names, status_name, store_status};
+use super::{
+    NAME, RetentionPromise, Schedule, config_name, load, load_status, names, namesakes,
+    record_names, root, shared_with, store_status,
+};
+use crate::cluster::members::carried;
+use crate::cluster::snapshots::archive_audit::ArchiveAudit;
 use crate::cluster::snapshots::archive_status::ArchiveStatus;
+use holdfast_barrier::{Txn, TxnError};
 use holdfast_contract::{Call, Guard, Refusal, Reply, Route, SysContext, SysMethod};
 use holdfast_types::rfc3339;
 use holdfast_wire::{ScheduleStatus, response};
@@ -48,15 +55,24 @@ pub(crate) static ROUTES: &[Route] = &[
         &[SysMethod::write(run_now)],
     )
     .guard(Guard::Sudo),
+    Route::new(
+        "storage/raft/snapshot-auto/damage/{name}",
+        "Accepts the loss of the file that the status reports in `archive_damage`, and saves a new base. Files up to that one are no longer checked.",
+        &[NAME],
+        &[SysMethod::delete(accept_damage)],
+    )
+    .guard(Guard::Sudo),
 ];
 
 fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
+    carried::check(ctx.txn)?;
     Reply::keys(names(ctx.txn)?)
 }
 
 fn known(ctx: &mut SysContext<'_>, call: &Call) -> Result<Arc<Schedule>, Refusal> {
     ctx.require_root_namespace()?;
+    carried::check(ctx.txn)?;
     load(ctx.txn, call.param("name"))?.ok_or(Refusal::NotFound)
 }
 
@@ -67,6 +83,7 @@ fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let name = call.param("name");
+    carried::check(ctx.txn)?;
     let known = load(ctx.txn, name)?;
     if known.is_none() && names(ctx.txn)?.len() >= SCHEDULES_MAX {
         let text = format!("there are already {SCHEDULES_MAX} schedules");
@@ -78,10 +95,11 @@ fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     if ctx.txn.key_history()?.is_exposed() {
         return Err(Refusal::Invalid(EXPOSED.to_owned()));
     }
-    if known.is_some_and(|known| {
-        !schedule.continuous || known.is_paused(ctx.txn) || known.location() != schedule.location()
-    }) {
-        ctx.txn.delete(&ArchiveStatus::name(name))?;
+    let mut reply = Reply::none();
+    let prunes = call.fields.boolean("prune") == Some(true);
+    let held = change_files(ctx.txn, name, known, &schedule, prunes)?;
+    for warning in held.into_iter().chain(schedule.unused_bucket(call)) {
+        reply = reply.warn(warning);
     }
     ctx.txn.store(&config_name(name), &schedule)?;
     let now_ms = ctx.now_ms();
@@ -92,23 +110,84 @@ fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     // At once, so that wrong settings are noticed.
     status.next_ms = now_ms;
     store_status(ctx.txn, name, &status)?;
-    Ok(Reply::none())
+    Ok(reply)
+}
+
+/// Decides which files the new settings own and keep. Returns a warning if they would have deleted history.
+fn change_files(
+    txn: &mut Txn,
+    name: &str,
+    known: Option<&Schedule>,
+    new: &Schedule,
+    prunes: bool,
+) -> Result<Option<String>, Refusal> {
+    // The commit must fail if another schedule takes these files meanwhile.
+    txn.claim(&root().with("claims"), &new.file_prefix)?;
+    for (other, theirs) in namesakes(txn, name, new)? {
+        // A pair from an earlier release can still be changed and resumed.
+        if new.claims_files_of(&theirs) && known.is_none_or(|old| !old.claims_files_of(&theirs)) {
+            return Err(Refusal::Invalid(format!(
+                "schedule {other} has the same folder and file_prefix, so each would delete the other's snapshots; choose another path_prefix or file_prefix"
+            )));
+        }
+    }
+    let Some(old) = known.filter(|old| old.claims_files_of(new)) else {
+        known.map(|old| leave(txn, name, old)).transpose()?;
+        txn.delete(&ArchiveStatus::name(name))?;
+        txn.delete(&ArchiveAudit::name(name))?;
+        RetentionPromise::begin(txn).store(txn, name)?;
+        return Ok(None);
+    };
+    if !new.continuous || old.is_paused(txn) {
+        txn.delete(&ArchiveStatus::name(name))?;
+    }
+    if !new.continuous {
+        txn.delete(&ArchiveAudit::name(name))?;
+    }
+    let mut promise = RetentionPromise::load(txn, name)?;
+    let shortening = old.retention().shortening(new.retention());
+    if prunes {
+        promise.end_holds(txn);
+    } else if shortening.is_some() || old.is_paused(txn) {
+        promise.hold_for(txn, old.window_ms());
+    }
+    promise.store(txn, name)?;
+    let held = shortening.zip(promise.hold(txn, new));
+    Ok(held.map(|(shortening, hold)| {
+        let until = rfc3339(txn.date(hold.until_ms).truncated());
+        format!("this {shortening}; existing files stay until {until}, unless you write the schedule with prune=true")
+    }))
+}
+
+/// Ends the report of a damaged or lost file. The audit goes on after it.
+fn accept_damage(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
+    known(ctx, call)?;
+    if !ArchiveAudit::accept_damage(ctx.txn, call.param("name"))? {
+        return Err(Refusal::Invalid(
+            "no damage is known in this archive".to_owned(),
+        ));
+    }
+    // The file may be one that the newest points need.
+    run_now(ctx, call)
 }
 
 fn delete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
-    ctx.txn.delete(&config_name(call.param("name")))?;
-    ctx.txn.delete(&status_name(call.param("name")))?;
-    ctx.txn.delete(&ArchiveStatus::name(call.param("name")))?;
+    carried::check(ctx.txn)?;
+    let name = call.param("name");
+    // Unreadable settings must not prevent their deletion.
+    match load(ctx.txn, name) {
+        Ok(Some(known)) => leave(ctx.txn, name, &known)?,
+        Ok(None) | Err(TxnError::Corrupt(_)) => {}
+        Err(error) => return Err(error.into()),
+    }
+    (record_names(name).iter()).try_for_each(|record| ctx.txn.delete(record))?;
     Ok(Reply::none())
 }
 
 fn run_now(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let is_paused = known(ctx, call)?.is_paused(ctx.txn) || ctx.txn.is_outbound_paused()?;
-    let name = call.param("name");
-    let mut status = load_status(ctx.txn, name)?;
-    status.next_ms = ctx.now_ms();
-    store_status(ctx.txn, name, &status)?;
+    super::run(ctx.txn, call.param("name"))?;
     if is_paused {
         return Ok(Reply::none().warn("nothing is saved while the schedule is paused; `holdfast operator snapshot schedule list` says how to resume it"));
     }
@@ -122,6 +201,13 @@ fn read_status(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> 
     if status.failures == 0 {
         warning = std::mem::take(&mut status.error);
     }
+    let name = call.param("name");
+    for (other, theirs) in namesakes(ctx.txn, name, &schedule)? {
+        if schedule.claims_files_of(&theirs) {
+            warning = shared_with(&other);
+        }
+    }
+    let hold = RetentionPromise::load(ctx.txn, name)?.hold(ctx.txn, &schedule);
     if ctx.txn.key_history()?.is_exposed() {
         EXPOSED.clone_into(&mut status.error);
     } else if schedule.is_paused(ctx.txn) {
@@ -136,7 +222,18 @@ fn read_status(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> 
     };
     let saved = status.saved.as_ref();
     let archive = ArchiveStatus::load(ctx.txn, call.param("name"))?;
+    // A continuous backup without a base does not wait for the schedule.
+    let lacks_base = schedule.continuous
+        && status.failures > 0
+        && (archive.anchor.is_empty() || archive.is_broken);
+    let next_ms = if lacks_base {
+        ctx.now_ms()
+    } else {
+        status.due_ms(ctx.txn)?
+    };
     let facts = ScheduleStatus {
+        archive_damage: Some(ArchiveAudit::load(ctx.txn, name)?.damage_text()),
+        retention_held_until: hold.map(|hold| rfc3339(calendar.date(hold.until_ms).truncated())),
         archive_error: Some(archive.failure.unwrap_or_default().0),
         last_snapshot_time: saved.map(|saved| rfc3339(calendar.date(saved.time_ms))),
         last_snapshot_error: status.error.clone(),
@@ -154,7 +251,7 @@ fn read_status(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> 
         "last_snapshot_url": saved.map_or("", |saved| saved.url.as_str()),
         "last_snapshot_index": saved.map(|saved| saved.index),
         "last_snapshot_records": saved.map(|saved| saved.records),
-        "next_snapshot_start": time(status.due_ms(ctx.txn)?),
+        "next_snapshot_start": time(next_ms),
     });
     Ok(Reply::json(response(&facts, displayed)))
 }

@@ -1,28 +1,26 @@
 //! The settings of a snapshot schedule: their fields, their checks and their stored form.
 
+use super::storage::{self, StoredBucket, StoredCloud};
 use holdfast_barrier::{Appended, FormatGate, RestoreId, Stored, Txn, TxnError};
-use holdfast_connectors::aws::{Key, s3::Bucket};
 use holdfast_contract::fields::public;
 use holdfast_contract::{Call, Field, FieldKind, Refusal};
-use holdfast_wire::{ScheduleConfig, response};
+use holdfast_wire::{ScheduleConfig, ScheduleRetention, response};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
-use zeroize::Zeroizing;
 
 /// Minimum interval of a snapshot schedule in seconds.
 const INTERVAL_S_MIN: u64 = 60;
 /// Maximum interval in seconds between the base snapshots of a continuous backup.
 const BASE_INTERVAL_S_MAX: u64 = 7 * 24 * 3600;
-/// Maximum time in seconds that a continuous backup retains. A restore lists all its segments.
+/// Maximum time in seconds that a continuous backup retains.
 const WINDOW_S_MAX: u64 = 90 * 24 * 3600;
 /// Maximum number of snapshots that a schedule retains.
 const RETAIN_MAX: i64 = 10_000;
-/// Maximum length in bytes of a snapshot schedule's name and of each of its prefixes. Bucket
-/// settings may be ten times as long.
+/// Maximum length in bytes of a snapshot schedule's name and of each of its prefixes.
 const TEXT_BYTES_MAX: usize = 200;
 
 pub(crate) const NAME: Field = public("name", FieldKind::Text, "Name of the schedule.").in_path();
-pub(super) const SETTINGS: [Field; 18] = [
+pub(super) const SETTINGS: [Field; 31] = [
     NAME,
     public(
         "interval",
@@ -40,11 +38,16 @@ pub(super) const SETTINGS: [Field; 18] = [
         "Also archive every change, so that any point in time can be restored.",
     ),
     public(
+        "prune",
+        FieldKind::Boolean,
+        "Delete now what the new retention does not cover. Otherwise, existing files stay for the old period.",
+    ),
+    public(
         "storage_type",
         FieldKind::Text,
-        "`local` for the snapshot directory of the leader, or `aws-s3`.",
+        "`local` for the snapshot directory of the leader, `aws-s3`, `azure-blob` or `google-gcs`.",
     )
-    .one_of(&["local", "aws-s3"]),
+    .one_of(&["local", "aws-s3", "azure-blob", "google-gcs"]),
     public(
         "path_prefix",
         FieldKind::Text,
@@ -69,7 +72,12 @@ pub(super) const SETTINGS: [Field; 18] = [
     public(
         "aws_s3_force_path_style",
         FieldKind::Boolean,
-        "Use path-style URLs. They are always used with `aws_s3_endpoint`.",
+        "Use path-style URLs. They are the default with `aws_s3_endpoint`.",
+    ),
+    public(
+        "aws_s3_virtual_hosted_style",
+        FieldKind::Boolean,
+        "Put the bucket's name before the host of `aws_s3_endpoint`, for stores that require that.",
     ),
     public(
         "aws_access_key_id",
@@ -106,6 +114,57 @@ pub(super) const SETTINGS: [Field; 18] = [
         FieldKind::Boolean,
         "Not supported: use an endpoint with http:// on this host.",
     ),
+    public(
+        "azure_account_name",
+        FieldKind::Text,
+        "Name of the storage account.",
+    ),
+    public(
+        "azure_container_name",
+        FieldKind::Text,
+        "Name of the container.",
+    ),
+    Field::new(
+        "azure_account_key",
+        FieldKind::Text,
+        "Key of the storage account. Without a key, the leader's Azure identity is used.",
+    ),
+    public(
+        "azure_auth_mode",
+        FieldKind::Text,
+        "`shared` for the key, `managed` for a managed identity, or `environment` for any Azure identity of the leader.",
+    ),
+    public(
+        "azure_client_id",
+        FieldKind::Text,
+        "Client ID of the identity, if the leader has several.",
+    ),
+    public(
+        "azure_blob_environment",
+        FieldKind::Text,
+        "Azure cloud; `AzurePublicCloud` by default.",
+    ),
+    public(
+        "azure_endpoint",
+        FieldKind::Text,
+        "URL of the storage account, such as that of an emulator.",
+    ),
+    public("google_gcs_bucket", FieldKind::Text, "Name of the bucket."),
+    Field::new(
+        "google_service_account_key",
+        FieldKind::Text,
+        "JSON key of a service account. Without a key, the leader's Google identity is used.",
+    ),
+    public(
+        "google_endpoint",
+        FieldKind::Text,
+        "Endpoint URL in place of Google's.",
+    ),
+    public(
+        "google_disable_tls",
+        FieldKind::Boolean,
+        "Not supported: use an endpoint with http:// on this host.",
+    ),
 ];
 
 /// Settings of scheduled snapshots.
@@ -116,18 +175,20 @@ pub(crate) struct Schedule {
     /// Folder or beginning of the names, without slashes around it.
     pub(crate) path_prefix: String,
     pub(crate) file_prefix: String,
-    /// The bucket; `None` for the node's directory.
-    bucket: Option<StoredBucket>,
+    /// The bucket in S3. Without it and `cloud`, the node's directory is used.
+    pub(super) bucket: Option<StoredBucket>,
     /// When the settings were last written, milliseconds since the Unix epoch.
     set_ms: u64,
     after_restore: RestoreId,
     pub(crate) continuous: bool,
     /// Whether it was ever continuous, so that retention must look for segments.
     pub(crate) has_segments: bool,
+    pub(super) is_virtual_hosted: bool,
+    pub(super) cloud: Option<StoredCloud>,
 }
 
 impl Stored for Schedule {
-    const VERSION: u8 = 3;
+    const VERSION: u8 = 4;
     const APPENDED: &'static [Appended] = &[
         Appended {
             format: FormatGate::RESTORE_IDS,
@@ -137,21 +198,11 @@ impl Stored for Schedule {
             format: FormatGate::CONTINUOUS_BACKUP,
             members: &["continuous", "has_segments"],
         },
+        Appended {
+            format: FormatGate::MORE_OBJECT_STORES,
+            members: &["is_virtual_hosted", "cloud"],
+        },
     ];
-}
-
-#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct StoredBucket {
-    name: String,
-    region: String,
-    endpoint: String,
-    path_style: bool,
-    key_id: String,
-    secret: String,
-    session: String,
-    /// See [`Bucket::encryption`].
-    encryption: String,
-    kms_key: String,
 }
 
 impl Schedule {
@@ -167,23 +218,41 @@ impl Schedule {
         Ok(format!("{}.{}/", self.prefix(), txn.cluster_fingerprint()?))
     }
 
-    /// How far back a continuous backup can be restored.
+    /// How far back its backups reach.
     pub(crate) fn window_ms(&self) -> u64 {
-        self.interval_s
-            .saturating_mul(u64::from(self.retain) * 1000)
+        self.retention().period_s().saturating_mul(1000)
     }
 
-    /// Differs if files go to another place.
-    pub(super) fn location(&self) -> (String, Option<(&String, &String)>) {
-        (
-            self.prefix(),
-            self.bucket
-                .as_ref()
-                .map(|bucket| (&bucket.endpoint, &bucket.name)),
-        )
+    /// Whether both take the same files for their own.
+    pub(crate) fn claims_files_of(&self, other: &Self) -> bool {
+        self.has_prefix_of(other) && self.store() == other.store()
     }
 
-    pub(super) fn check(&self, txn: &mut Txn) -> Result<(), Refusal> {
+    /// Whether they would do so in the same store.
+    pub(crate) fn has_prefix_of(&self, other: &Self) -> bool {
+        // A directory ignores repeated slashes.
+        let parts = |schedule: &Self| {
+            let folders = schedule
+                .path_prefix
+                .split('/')
+                .filter(|part| !part.is_empty());
+            (
+                folders.collect::<Vec<_>>().join("/"),
+                schedule.file_prefix.clone(),
+            )
+        };
+        parts(self) == parts(other)
+    }
+
+    pub(crate) const fn retention(&self) -> ScheduleRetention {
+        ScheduleRetention {
+            interval: self.interval_s,
+            retain: self.retain,
+            continuous: self.continuous,
+        }
+    }
+
+    pub(super) fn check(&self, txn: &Txn) -> Result<(), Refusal> {
         if self.continuous && self.interval_s > BASE_INTERVAL_S_MAX {
             return Err(Refusal::field(
                 "interval",
@@ -196,16 +265,17 @@ impl Schedule {
                 "times the interval must be at most 90 days in a continuous backup; keep older snapshots with a second schedule",
             ));
         }
-        let Some(bucket) = self.bucket() else {
-            return Ok(());
-        };
-        // A leader of an earlier version has no cloud identity, so its snapshots would fail.
-        if bucket.key.id.is_empty() && !txn.supports(FormatGate::CLOUD_IDENTITY)? {
-            return Err(TxnError::NeedsUpgrade("aws_access_key_id").into());
-        }
-        bucket
-            .check()
-            .map_err(|why| Refusal::Invalid(why.to_string()))
+        self.check_storage(txn)
+    }
+
+    /// Whether a write could have stored it.
+    pub(super) fn is_valid(&self, txn: &Txn) -> bool {
+        self.interval_s >= INTERVAL_S_MIN
+            && self.retain > 0
+            && path_fault(&self.path_prefix, true)
+                .or_else(|| path_fault(&self.file_prefix, false))
+                .is_none()
+            && self.check(txn).is_ok()
     }
 
     /// Whether it stopped because a snapshot was restored since. The restored cluster may be a copy, which must not delete the
@@ -214,34 +284,11 @@ impl Schedule {
         txn.predates_restore(self.after_restore, self.set_ms)
     }
 
-    /// The bucket; `None` for the node's directory.
-    pub(crate) fn bucket(&self) -> Option<Bucket> {
-        let stored = self.bucket.clone()?;
-        Some(Bucket {
-            key: Key {
-                id: stored.key_id,
-                secret: Zeroizing::new(stored.secret),
-                token: Zeroizing::new(stored.session),
-            },
-            region: stored.region,
-            name: stored.name,
-            endpoint: stored.endpoint,
-            path_style: stored.path_style,
-            encryption: stored.encryption,
-            kms_key: stored.kms_key,
-        })
-    }
-
     /// The settings as a read returns them, without secrets.
     pub(super) fn shown(&self) -> Json {
-        let storage_type = if self.bucket.is_some() {
-            "aws-s3"
-        } else {
-            "local"
-        };
         let facts = ScheduleConfig {
             interval: self.interval_s,
-            storage_type: storage_type.to_owned(),
+            storage_type: self.storage_type().to_owned(),
             continuous: Some(self.continuous),
         };
         let mut data = json!({
@@ -249,16 +296,7 @@ impl Schedule {
             "path_prefix": self.path_prefix,
             "file_prefix": self.file_prefix,
         });
-        if let Some(bucket) = &self.bucket {
-            data["aws_s3_bucket"] = bucket.name.as_str().into();
-            data["aws_s3_region"] = bucket.region.as_str().into();
-            data["aws_s3_endpoint"] = bucket.endpoint.as_str().into();
-            data["aws_s3_force_path_style"] = bucket.path_style.into();
-            data["aws_access_key_id"] = bucket.key_id.as_str().into();
-            data["aws_s3_server_side_encryption"] = (bucket.encryption == "AES256").into();
-            data["aws_s3_enable_kms"] = (bucket.encryption == "aws:kms").into();
-            data["aws_s3_kms_key"] = bucket.kms_key.as_str().into();
-        }
+        self.show_storage(&mut data);
         response(&facts, data)
     }
 
@@ -290,6 +328,7 @@ impl Schedule {
             .fields
             .boolean("continuous")
             .unwrap_or(known.is_some_and(|known| known.continuous));
+        let (bucket, is_virtual_hosted, cloud) = storage::written(call, known)?;
         Ok(Self {
             interval_s: interval_s
                 .ok_or_else(|| Refusal::field("interval", "must be at least a minute"))?,
@@ -301,11 +340,13 @@ impl Schedule {
                 true,
             )?,
             file_prefix: plain_path(call, "file_prefix", &file_prefix, false)?,
-            bucket: bucket(call, known)?,
+            bucket,
             set_ms: txn.stamp_ms(),
             after_restore: txn.restore_id(),
             continuous,
             has_segments: continuous || known.is_some_and(|known| known.has_segments),
+            is_virtual_hosted,
+            cloud,
         })
     }
 }
@@ -315,78 +356,28 @@ fn is_plain(c: char) -> bool {
     c.is_ascii_alphanumeric() || "-_.".contains(c)
 }
 
-/// A part of a path, of characters that need no encoding.
+/// A file prefix of characters that need no encoding, or with `slashes` a folder.
 fn plain_path(call: &Call, name: &str, default: &str, slashes: bool) -> Result<String, Refusal> {
     let Some(text) = call.fields.text(name) else {
         return Ok(default.to_owned());
     };
     let text = text.trim_end_matches('/');
-    if text.starts_with('/') {
-        let text = "must not begin with a slash: it is a folder in the node's snapshot directory, or in the bucket";
-        return Err(Refusal::field(name, text));
-    }
-    let is_allowed = |c: char| is_plain(c) || slashes && c == '/';
-    let starts_with_dot = text.split('/').any(|part| part.starts_with('.'));
-    if text.len() > TEXT_BYTES_MAX || !text.chars().all(is_allowed) || starts_with_dot {
-        let text = "must consist of letters, digits and -_. and not begin with a dot";
-        return Err(Refusal::field(name, text));
-    }
-    Ok(text.to_owned())
+    path_fault(text, slashes)
+        .map_or_else(|| Ok(text.to_owned()), |why| Err(Refusal::field(name, why)))
 }
 
-fn bucket(call: &Call, known: Option<&Schedule>) -> Result<Option<StoredBucket>, Refusal> {
-    let known = known.and_then(|known| known.bucket.clone());
-    let is_s3 = match call.fields.text("storage_type") {
-        Some("local") => false,
-        Some("aws-s3") => true,
-        None => known.is_some(),
-        Some(_) => {
-            return Err(Refusal::field("storage_type", "must be local or aws-s3"));
-        }
-    };
-    if !is_s3 {
-        return Ok(None);
-    }
-    let mut bucket = known.unwrap_or_default();
-    for (name, value) in [
-        ("aws_s3_bucket", &mut bucket.name),
-        ("aws_s3_region", &mut bucket.region),
-        ("aws_s3_endpoint", &mut bucket.endpoint),
-        ("aws_access_key_id", &mut bucket.key_id),
-        ("aws_secret_access_key", &mut bucket.secret),
-        ("aws_session_token", &mut bucket.session),
-        ("aws_s3_kms_key", &mut bucket.kms_key),
-    ] {
-        if let Some(given) = call.fields.text(name) {
-            if given.len() > 10 * TEXT_BYTES_MAX {
-                return Err(Refusal::field(name, "is too long"));
-            }
-            given.clone_into(value);
-        }
-    }
-    if let Some(path_style) = call.fields.boolean("aws_s3_force_path_style") {
-        bucket.path_style = path_style;
-    }
-    let given = |name| call.fields.boolean(name);
-    let encryption = match (
-        given("aws_s3_enable_kms"),
-        given("aws_s3_server_side_encryption"),
-    ) {
-        (None, None) => None,
-        (Some(true), _) => Some("aws:kms"),
-        (_, Some(true)) => Some("AES256"),
-        _ => Some(""),
-    };
-    if let Some(encryption) = encryption {
-        encryption.clone_into(&mut bucket.encryption);
-    }
-    if given("aws_s3_disable_tls") == Some(true) {
-        let text = "is not supported; use an aws_s3_endpoint with http:// on this host";
-        return Err(Refusal::field("aws_s3_disable_tls", text));
-    }
-    if bucket.key_id.is_empty() != bucket.secret.is_empty() {
-        let text = "must be set together with aws_secret_access_key";
-        return Err(Refusal::field("aws_access_key_id", text));
-    }
-    Ok(Some(bucket))
+fn path_fault(text: &str, slashes: bool) -> Option<&'static str> {
+    let is_allowed = |c: char| is_plain(c) || slashes && !c.is_control() && !"\\?#".contains(c);
+    let starts_with_dot = text.split('/').any(|part| part.starts_with('.'));
+    Some(if text.starts_with('/') {
+        "must not begin with a slash: it is a folder in the node's snapshot directory, or in the bucket"
+    } else if text.contains(":/") {
+        "must be a folder, not a URL; the CLI knows the stores s3://, az:// and gs://"
+    } else if text.len() <= TEXT_BYTES_MAX && text.chars().all(is_allowed) && !starts_with_dot {
+        return None;
+    } else if slashes {
+        "must have at most 200 bytes, no backslash, ?, # or control character, and no part that begins with a dot"
+    } else {
+        "must consist of letters, digits and -_. and not begin with a dot"
+    })
 }
