@@ -1,6 +1,7 @@
 //! Administration, the seal, the cluster and background work.
 
 pub(crate) mod background;
+mod backup_retention;
 mod ceremonies;
 mod clock;
 mod cluster_settings;
@@ -19,6 +20,7 @@ mod plugins;
 mod read_times;
 mod restore_memory;
 mod restore_mount;
+mod restore_outside;
 mod restore_pause;
 mod restore_preview;
 mod retired_keys;
