@@ -17,7 +17,7 @@ pub struct Mutant {
 }
 
 /// All seeded bugs.
-pub static MUTANTS: [Mutant; 43] = [
+pub static MUTANTS: [Mutant; 45] = [
     // A leader acknowledges a write as soon as it is in its own log.
     mutant("ack-before-quorum", "durability"),
     // The log reports entries as durable before they are synced.
@@ -76,6 +76,10 @@ pub static MUTANTS: [Mutant; 43] = [
     mutant("backup-refused-writes", "backup"),
     // A new leader continues the archive from its own position.
     mutant("backup-resumes-late", "backup"),
+    // A shorter retention applies to existing files at once.
+    mutant("retention-without-hold", "retention"),
+    // A restore rolls the schedules back.
+    mutant("retention-rolled-back", "retention"),
     // A step of a CA rotation does not wait for the members.
     mutant("ca-unconfirmed-step", "ca-rotation"),
     // A node changes its certificates without a linearizable read.

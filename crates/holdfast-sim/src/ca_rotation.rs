@@ -129,6 +129,7 @@ pub(crate) async fn check(cluster: &Cluster) -> Result<(), String> {
     let mut cluster = cluster.clone();
     cluster.recorder = Recorder::new(usize::MAX);
     let (mut operator, first) = (Operator::new(cluster.clone()), authority([0; 32]));
+    operator.nodes_have_upkeep = true;
     for id in cluster.quarantined() {
         cluster.retire(id);
         insist(

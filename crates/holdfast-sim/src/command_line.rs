@@ -36,6 +36,9 @@ pub(crate) struct Args {
     /// After the other faults, rotate the cluster CA under crashes, partitions, seals and restores.
     #[arg(long, conflicts_with_all = ["clock_steps", "read_leases", "measure"])]
     pub(crate) ca_rotation: bool,
+    /// After the other faults, run two snapshot schedules under changes of retention, restores and bad listings.
+    #[arg(long, conflicts_with_all = ["ca_rotation", "clock_steps", "read_leases", "measure"])]
+    pub(crate) retention: bool,
     /// Virtual seconds during which faults are injected; four times as many between distant regions [default: 20, or 8
     /// with read leases].
     #[arg(long, value_name = "SECONDS")]
@@ -66,6 +69,7 @@ impl Args {
         let mut options = Options::new(self.read_leases || needs_leases);
         options.clock_steps = self.clock_steps;
         options.ca_rotation = self.ca_rotation;
+        options.retention = self.retention;
         if let Some(seconds) = self.trouble {
             options.fault_duration = Duration::from_secs(seconds);
         }

@@ -45,6 +45,7 @@ mod quorum;
 mod read_leases;
 mod relations;
 mod request;
+mod retention;
 mod run;
 mod trace;
 mod unsealing;

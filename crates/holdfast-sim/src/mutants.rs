@@ -26,6 +26,7 @@ pub(crate) fn activate(name: &str, args: &Args) -> Result<(&'static Mutant, Opti
         excess_drift: name == "drift-beyond-bound",
         clock_steps: args.clock_steps || name.starts_with("time-"),
         ca_rotation: args.ca_rotation || name.starts_with("ca-"),
+        retention: args.retention || name.starts_with("retention-"),
         ..args.options(mutant.needs_leases)
     };
     Ok((mutant, options))

@@ -67,6 +67,9 @@ pub(crate) fn replay(seed: u64, options: Options) -> String {
     if options.ca_rotation {
         command.push_str(" --ca-rotation");
     }
+    if options.retention {
+        command.push_str(" --retention");
+    }
     if options.clock_steps {
         command.push_str(" --clock-steps");
     }

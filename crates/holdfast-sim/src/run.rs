@@ -2,7 +2,6 @@
 
 use crate::accounts;
 use crate::backup;
-use crate::ca_rotation;
 use crate::can_stop;
 use crate::clock_steps;
 use crate::cluster::Cluster;
@@ -22,6 +21,7 @@ use crate::read_leases;
 use crate::relations;
 use crate::trace::{Detail, Trace};
 use crate::unsealing;
+use crate::{ca_rotation, retention};
 use holdfast_check::{
     Action, History, Outcome as OperationOutcome, Restore, Ruling, SingleUse, Verdict, eras,
     first_visible_ns,
@@ -59,11 +59,18 @@ pub struct Options {
     pub clock_steps: bool,
     /// The run ends with rotations of the cluster CA instead. An unfinished rekey would prevent them, so it has none.
     pub ca_rotation: bool,
+    /// The run ends with minutes of two snapshot schedules whose retention changes.
+    pub retention: bool,
 }
 
 impl Options {
     const fn has_backup(self) -> bool {
-        !self.read_leases && !self.clock_steps && !self.ca_rotation
+        !self.read_leases && !self.clock_steps && !self.has_course()
+    }
+
+    /// Whether a long course with faults and restores of its own follows the usual faults.
+    const fn has_course(self) -> bool {
+        self.ca_rotation || self.retention
     }
 
     /// The default options of runs with or without read leases. With them, faults follow each other faster, so a
@@ -79,6 +86,7 @@ impl Options {
             excess_drift: false,
             clock_steps: false,
             ca_rotation: false,
+            retention: false,
         }
     }
 }
@@ -230,7 +238,11 @@ fn draw_layout(rng: &Rng, options: Options) -> Layout {
         return read_leases::draw_layout(rng);
     }
     Layout {
-        voters: rng.pick(&[3, 3, 3, 5, 5, 7]).unwrap_or(3),
+        // Only the leader keeps backups, and minutes with more voters take long.
+        voters: rng
+            .pick(&[3, 3, 3, 5, 5, 7])
+            .filter(|_| !options.retention)
+            .unwrap_or(3),
         non_voters: 0,
         geography: Geography::Near,
         read_leases: None,
@@ -314,21 +326,26 @@ async fn check_recovered(
     options: Options,
     log: &CommittedLog,
 ) -> Result<BTreeMap<&'static str, u64>, (&'static str, String)> {
+    let counts_of = |kinds: &[&'static str]| {
+        let counts = cluster.operator.counts();
+        let count = |kind: &&'static str| (*kind, counts.get(kind).copied().unwrap_or(0));
+        Ok(kinds.iter().map(count).collect())
+    };
     if options.ca_rotation {
         Box::pin(ca_rotation::check(cluster))
             .await
             .map_err(|what| (ca_rotation::CHECKER, what))?;
-        let counts = cluster.operator.counts();
-        return Ok(ca_rotation::KINDS
-            .map(|kind| (kind, counts.get(kind).copied().unwrap_or(0)))
-            .into());
+        return counts_of(&ca_rotation::KINDS);
+    }
+    if options.retention {
+        Box::pin(retention::check(cluster))
+            .await
+            .map_err(|what| (retention::CHECKER, what))?;
+        return counts_of(&retention::KINDS);
     }
     if options.clock_steps {
         Box::pin(clock_steps::check(cluster)).await?;
-        let counts = cluster.operator.counts();
-        return Ok(clock_steps::KINDS
-            .map(|kind| (kind, counts.get(kind).copied().unwrap_or(0)))
-            .into());
+        return counts_of(&clock_steps::KINDS);
     }
     if options.has_backup() {
         Box::pin(backup::check(cluster, log))
@@ -391,7 +408,7 @@ fn exercised(
         counts.extend([("backup-point", 0), ("backup-outage", 0)]);
     }
     counts.extend(cluster.operator.counts());
-    counts.retain(|_, count| *count > 0 || !options.ca_rotation);
+    counts.retain(|_, count| *count > 0 || !options.has_course());
     if options.clock_steps {
         counts.remove("retired-shares-check");
     }
@@ -460,7 +477,7 @@ async fn run_faults(cluster: &Cluster, faults: &mut Faults, rng: &Rng, options: 
     let geography = cluster.setup.layout.geography;
     tokio::spawn(operator::run(cluster.clone()));
     // Key ceremonies, restores and accounts make a run much longer, so few runs with read leases have them.
-    if !options.ca_rotation
+    if !options.has_course()
         && (!options.read_leases || geography == Geography::Near && rng.percent(25))
     {
         others.spawn(accounts::run(cluster.clone()));

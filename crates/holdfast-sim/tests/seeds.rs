@@ -78,6 +78,18 @@ fn rotations_of_the_ca_never_split_the_cluster() {
     assert!(outcome.exercised["ca-finished"] > 0);
 }
 
+#[test]
+fn retention_keeps_what_it_has_promised() {
+    let options = Options {
+        fault_duration: Duration::from_secs(2),
+        retention: true,
+        ..Options::default()
+    };
+    let outcome = run(1, options);
+    assert!(outcome.passed(), "{:?}", outcome.first_failure());
+    assert!(outcome.exercised["retention-point-kept"] > 0);
+}
+
 /// Control: the loss caused by a disk that acknowledges unsynced writes must be detected.
 #[test]
 fn lost_writes_on_lying_disks_are_found() {

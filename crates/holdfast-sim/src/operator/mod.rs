@@ -98,6 +98,8 @@ pub(crate) struct Operator {
     saved: Option<Saved>,
     /// Whether a snapshot may still be restored in this run.
     may_restore: bool,
+    /// Whether the nodes have an upkeep that takes the carried data. Otherwise the operator does that.
+    pub(crate) nodes_have_upkeep: bool,
 }
 
 /// Runs the operator until it is stopped.
@@ -130,6 +132,7 @@ impl Operator {
         let rng = Rng::new(cluster.setup.seed, "key holders");
         Self {
             may_restore: rng.percent(RESTORES_PERCENT),
+            nodes_have_upkeep: false,
             saved: None,
             cluster,
             rng,

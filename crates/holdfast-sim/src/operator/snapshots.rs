@@ -88,6 +88,10 @@ impl Operator {
             let cluster = self.cluster.clone();
             tokio::spawn(async move { cluster.unseal_soon(id).await });
         }
+        if !self.nodes_have_upkeep {
+            let (upkeep, at_ms) = (Self::new(self.cluster.clone()), restored.at_ms);
+            tokio::spawn(async move { upkeep.take_carried(at_ms).await });
+        }
         while let Err(why) = self.create_root_token().await {
             trace.event(&format!("operator: no root token: {why}"));
             tokio::time::sleep(PAUSE).await;
@@ -107,6 +111,25 @@ impl Operator {
             restored.snapshot_index
         ));
         (self.may_restore, self.saved) = (false, None);
+    }
+
+    /// What a server's upkeep does after a restore. Nothing expires before that.
+    async fn take_carried(&self, restored_ms: u64) {
+        loop {
+            tokio::time::sleep(PAUSE).await;
+            let Some((_, handle)) = self.any_node() else {
+                continue;
+            };
+            let core = Arc::clone(&handle.core);
+            let taken = run_on(&handle, async move {
+                core.restore_members("").await.ok()?;
+                let txn = core.barrier().begin_local().ok()?;
+                Some(txn.was_restored_since(restored_ms) && !txn.has_carried().ok()?)
+            });
+            if tokio::time::timeout(READ_TIME, taken).await == Ok(Some(Some(true))) {
+                return;
+            }
+        }
     }
 
     /// Tries until the state is replaced. Returns `None` if it was not changed.
