@@ -18,6 +18,9 @@ pub(crate) struct Options {
     /// Output directory [default: a new one in HOLDFAST_CHAOS_REPORTS or chaos-reports]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
+    /// Save continuous backups to Azurite, with this program (`azurite-blob`), and not to a directory
+    #[arg(long, value_name = "FILE")]
+    pub(super) azurite: Option<PathBuf>,
     /// Keep the working directory of the nodes
     #[arg(long)]
     pub(super) keep: bool,
@@ -69,6 +72,7 @@ impl Options {
         RunOptions {
             binary,
             out,
+            azurite: self.azurite.clone(),
             keep: if self.keep {
                 Keep::Always
             } else {

@@ -176,6 +176,7 @@ impl Results {
                 let options = RunOptions {
                     binary: binary.to_owned(),
                     out: out.join(plan.name()),
+                    azurite: args.options.azurite.clone(),
                     keep: match self.sweep.broken.len() {
                         _ if args.options.keep => Keep::Always,
                         0..BROKEN_KEPT_MAX => Keep::OnError,

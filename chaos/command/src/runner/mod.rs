@@ -53,6 +53,8 @@ pub(crate) struct RunOptions {
     pub(crate) binary: PathBuf,
     /// Output directory.
     pub(crate) out: PathBuf,
+    /// The program that stores the continuous backup, in place of a directory.
+    pub(crate) azurite: Option<PathBuf>,
     pub(crate) keep: Keep,
     /// Whether to show progress.
     pub(crate) progress: bool,
@@ -134,6 +136,9 @@ async fn run_in(
     // Remove what a killed harness may have left.
     let leftovers = block_in_place(crate::faults::sweep);
     let mut testbed = Testbed::create(scenario, plan.seed, dir, &options.binary)?;
+    if let Some((program, archive)) = options.azurite.as_ref().zip(testbed.archive.as_ref()) {
+        testbed.azurite = Some(holdfast_tests::Azurite::start(program, archive).await?);
+    }
     let (mut history, mut facts, canaries) = work(plan, &mut testbed, &progress, stop).await?;
     progress.show("stopping nodes and reading their data");
     for (node, how) in testbed.cluster.stop_all().await {

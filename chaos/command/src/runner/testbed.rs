@@ -35,6 +35,8 @@ pub(crate) struct Testbed {
     pub(crate) earlier_records: Vec<RecordSeen>,
     /// The destination of the continuous backup, if there is one.
     pub(crate) archive: Option<PathBuf>,
+    /// Stores its files in `archive`, if the backup goes there.
+    pub(crate) azurite: Option<holdfast_tests::Azurite>,
     /// The working directory.
     pub(crate) dir: PathBuf,
 }
@@ -87,6 +89,7 @@ impl Testbed {
         Ok(Self {
             cluster,
             archive,
+            azurite: None,
             relay,
             disks,
             shims,

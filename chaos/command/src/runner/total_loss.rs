@@ -5,19 +5,22 @@ use crate::cluster::Cluster;
 use crate::scenario::{ClusterShape, Scenario};
 use anyhow::ensure;
 use holdfast_check::{Verdict, VerdictBuilder};
-use holdfast_tests::{NumberedWriters, free_address};
+use holdfast_tests::{Azurite, NumberedWriters, free_address};
 use std::fs;
 use std::path::Path;
+
+const FOLDER: &str = "holdfast";
 
 /// Starts the backup, and clients that write until the loss.
 pub(super) async fn prepare(testbed: &Testbed) -> anyhow::Result<Option<NumberedWriters>> {
     if testbed.archive.is_none() {
         return Ok(None);
     }
+    let settings = testbed.azurite.as_ref().map(|store| store.schedule(FOLDER));
     testbed
         .cluster
         .servers
-        .back_up_continuously(serde_json::json!({}))
+        .back_up_continuously(settings.unwrap_or_else(|| serde_json::json!({})))
         .await?;
     Ok(Some(NumberedWriters::start(&testbed.cluster.servers)))
 }
@@ -49,13 +52,18 @@ pub(super) async fn restore(
     let mut new = Cluster::create(&dir, binary, &ClusterShape::default(), &peers)?.servers;
     new.start_all().await?;
     new.leader().await;
+    let source = match &testbed.azurite {
+        Some(store) => vec![
+            Azurite::location(FOLDER),
+            format!("--endpoint={}", store.endpoint),
+        ],
+        None => vec![archive.display().to_string()],
+    };
     let restored = async {
-        new.snapshot(&[
-            "restore",
-            &archive.to_string_lossy(),
-            "--at=latest",
-            "--yes",
-        ])
+        let args = ["restore", "--at=latest", "--yes"].into_iter();
+        new.snapshot(&Vec::from_iter(
+            args.chain(source.iter().map(String::as_str)),
+        ))
         .await?;
         new.unseal_restored(testbed.cluster.servers.keys.clone())
             .await?;
