@@ -96,6 +96,8 @@ enum Part {
     Backup,
     /// Write throughput with and without a continuous backup.
     BackupCost,
+    /// The requests and the memory with which the CLI finds a point in a day and in 90 days of segments.
+    BackupSearch,
     /// `holdfast migrate` with many secrets and tokens.
     Migrate,
     /// With `--publish`, only rewrites the manual.
@@ -193,6 +195,7 @@ async fn measure(part: Part, args: &Args, results: &mut BenchResults) -> anyhow:
         }
         Part::Scale => scale::measure(args.secrets, results).await?,
         Part::Backup => backup::measure(args.secrets, span, results).await?,
+        Part::BackupSearch => crate::backup_search::measure(results).await?,
         Part::BackupCost => backup::measure_cost(span, results).await?,
         Part::Migrate => migrate::measure(&args.vault, &args.migrate, results).await?,
         Part::Nothing => {}

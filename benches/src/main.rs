@@ -5,6 +5,7 @@
 
 mod access;
 mod backup;
+mod backup_search;
 mod command;
 mod compare;
 mod disk;
