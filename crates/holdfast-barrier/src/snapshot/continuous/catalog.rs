@@ -146,7 +146,7 @@ impl ArchiveCatalog {
     /// When no timeline or several have the point.
     pub fn plan(&self, point: RestorePoint) -> Result<RestorePlan, UnrestorablePoint> {
         let last = self.spans.last().ok_or(UnrestorablePoint::Empty)?;
-        self.check_one_cluster()?;
+        self.check_one_cluster(point)?;
         if point == RestorePoint::Latest {
             return self.check_latest(last).map(|()| last.plan(point));
         }
@@ -177,16 +177,24 @@ impl ArchiveCatalog {
     }
 
     /// Otherwise a time at which one cluster has no backup would select the other.
-    fn check_one_cluster(&self) -> Result<(), UnrestorablePoint> {
+    fn check_one_cluster(&self, point: RestorePoint) -> Result<(), UnrestorablePoint> {
         // A restored copy counts as another cluster, and the names of their folders end in other fingerprints.
         let folders = self.newest.values().map(|(_, folder)| folder);
         let clusters = BTreeSet::from_iter(folders.map(|folder| folder.rsplit('.').next()));
         if clusters.len() < 2 {
             return Ok(());
         }
-        Err(ambiguous(
-            self.newest.values().map(|(name, folder)| (name, folder)),
-        ))
+        // After wrong clocks, a timeline that its cluster has left can have the latest date. It is no choice for `latest`.
+        let is_left = |end: &SegmentName, folder: &String| {
+            let own = || self.spans.iter().filter(|span| span.folder == *folder);
+            own().any(|next| {
+                own().all(|span| span.from.timeline != next.from.timeline || span.from > *end)
+            })
+        };
+        let ends = self.newest.values().map(|(name, folder)| (name, folder));
+        Err(ambiguous(ends.filter(|(end, folder)| {
+            point != RestorePoint::Latest || !is_left(end, folder)
+        })))
     }
 
     /// An earlier state must never pass as the latest one.
