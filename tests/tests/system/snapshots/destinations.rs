@@ -278,6 +278,9 @@ async fn double_of_google_passes_the_suite() {
     )
     .await
     .expect(400);
+    let field = "google_service_account_key";
+    let refusal = root.post(&config, json!({ field: "{" })).await.expect(400);
+    assert!(refusal.text.contains(field), "{}", refusal.text);
 }
 
 fn in_double(double: &BucketDouble) -> Json {

@@ -4,6 +4,7 @@ use super::Schedule;
 use holdfast_barrier::{FormatGate, Txn, TxnError};
 use holdfast_connectors::aws::Key;
 use holdfast_connectors::bucket::{AzureAccount, AzureLogin, Bucket, S3Account, StorageService};
+use holdfast_connectors::google::KeyFile;
 use holdfast_contract::{Call, Refusal};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -359,5 +360,8 @@ fn google(call: &Call, mut bucket: StoredGoogleBucket) -> Result<StoredCloud, Re
             ("google_endpoint", &mut bucket.endpoint),
         ],
     )?;
+    if !bucket.key_file.is_empty() {
+        KeyFile::parse(&bucket.key_file).map_err(|why| Refusal::field(KEY, why))?;
+    }
     Ok(StoredCloud::Google(bucket))
 }
