@@ -59,7 +59,7 @@ pub struct Kind {
     /// For folders whose records can be revoked, replaced or disabled in place: what going back to an earlier one does.
     pub meanings: &'static [(&'static str, RecordMeaning)],
     /// For records that are named `FOLDER/NAME/NUMBER`, whose numbers must not be given twice: that folder, and the one in which
-    /// a restore leaves an empty record for the highest number that it has discarded.
+    /// a restore leaves an empty record for the highest number that it has discarded. A number of [`Kind::EVERY_NAME`] applies to all names.
     pub numbered: Option<(&'static str, &'static str)>,
     /// The folders of records that only the end of a lease deletes. The copy of a mount has no leases, so it omits them.
     pub leased_folders: &'static [&'static str],
@@ -94,6 +94,9 @@ const LOGIN_TOPICS: &[(&str, RecordTopic)] = &[
 ];
 
 impl Kind {
+    /// See [`Kind::numbered`].
+    pub const EVERY_NAME: &str = "*";
+
     /// A kind without leases and jobs.
     #[must_use]
     pub const fn new(

@@ -30,6 +30,7 @@ mod parts;
 pub mod pattern;
 mod refusal;
 mod reply;
+pub mod restore_notice;
 mod route;
 mod routing;
 mod settings;

@@ -1,6 +1,6 @@
 //! The transaction of an engine or auth method. It reaches only the records below the prefix of one mount.
 
-use crate::mounts;
+use crate::{mounts, restore_notice};
 use holdfast_barrier::{
     Bounded, Calendar, Child, Depth, FormatGate, HmacPurpose, Name, RestoreId, ScanGuard, Stored,
     Tally, TimeJump, Txn, TxnError,
@@ -149,6 +149,11 @@ impl<'a> MountTxn<'a> {
     /// See [`Txn::has_unshared_rows`].
     pub fn has_unshared_rows(&mut self) -> Result<bool, TxnError> {
         self.txn.has_unshared_rows()
+    }
+
+    /// See [`restore_notice`].
+    pub fn is_restore_announced(&mut self) -> Result<bool, TxnError> {
+        restore_notice::is_announced(self.txn)
     }
 
     /// See [`Txn::tally`].

@@ -4,19 +4,25 @@
 //! skipped, and a key can have gaps.
 
 use super::key::{self, Key, Version};
-use holdfast_contract::{Context, RecordTopic, Refusal, RestoreEffect, ScanGuard, Stored as _};
+use holdfast_contract::{
+    Context, Kind, RecordTopic, Refusal, RestoreEffect, ScanGuard, Stored as _,
+};
 
-/// See [`holdfast_contract::Kind::numbered`]. Its records outlive their key.
+/// See [`Kind::numbered`]. Its records outlive their key.
 pub(super) const FOLDER: &str = "lost";
 
 type Undone = Option<Vec<(RecordTopic, RestoreEffect, String)>>;
 
 /// The highest number that was discarded; 0 if none was.
 pub(super) fn highest(ctx: &mut Context<'_>, name: &str) -> Result<u32, Refusal> {
-    let folder = ctx.root().with(FOLDER).with(name);
-    let guard = ScanGuard::Tolerated("a restored backup with gaps writes the key too");
-    let numbers = ctx.txn.list(&folder, guard)?.into_iter();
+    let mut numbers = Vec::new();
+    for name in [name, Kind::EVERY_NAME] {
+        let folder = ctx.root().with(FOLDER).with(name);
+        let guard = ScanGuard::Tolerated("a restored backup with gaps writes the key too");
+        numbers.extend(ctx.txn.list(&folder, guard)?);
+    }
     Ok(numbers
+        .into_iter()
         .filter_map(|child| child.segment.parse().ok())
         .max()
         .unwrap_or(0))
@@ -32,6 +38,10 @@ pub(super) fn next_number(ctx: &mut Context<'_>, name: &str, key: &Key) -> Resul
     if ctx.txn.has_carried()? {
         let text =
             "a snapshot was just restored, and its lost key versions are not known yet; try again";
+        return Err(Refusal::Unavailable(text.to_owned()));
+    }
+    if ctx.txn.is_restore_announced()? {
+        let text = "a snapshot is about to be restored, so keys get no new versions; try again";
         return Err(Refusal::Unavailable(text.to_owned()));
     }
     let next = highest(ctx, name)?.max(key.latest).checked_add(1);

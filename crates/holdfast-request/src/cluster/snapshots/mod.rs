@@ -29,7 +29,7 @@ use futures::FutureExt as _;
 use futures::future::pending;
 use holdfast_barrier::snapshot::{Keep, RestoreError, Restorer, Snapshot, SnapshotWriter};
 use holdfast_barrier::{Barrier, BeginError, CommitError};
-use holdfast_contract::{Client, Refusal, Reply, Upload};
+use holdfast_contract::{Client, Refusal, Reply, Upload, restore_notice};
 use holdfast_types::rfc3339;
 use loaded::Loaded;
 use parking_lot::Mutex;
@@ -149,6 +149,7 @@ impl Snapshots {
         let swept = match restorer {
             Restorer::Operator { .. } => {
                 let swept = revived::delete_all(base).await;
+                outliving::give_notice(base, restore_notice::announce).await;
                 Box::pin(follow_ups::CarriedComparison::prepare(base, &file)).await;
                 swept
             }
@@ -165,8 +166,11 @@ impl Snapshots {
         let restored = base
             .barrier
             .restore(&snapshot, BufReader::new(file), restorer, keep)
-            .await
-            .map_err(|why| not_restored(base, why))?;
+            .await;
+        if restored.is_err() && matches!(restorer, Restorer::Operator { .. }) {
+            outliving::give_notice(base, restore_notice::withdraw).await;
+        }
+        let restored = restored.map_err(|why| not_restored(base, why))?;
         if base.settings.compatibility.resume_after_restore
             && let Err(error) = base.barrier.resume_outbound().await
         {

@@ -6,8 +6,8 @@
 
 use crate::base::Base;
 use holdfast_access::{extend_restored_lease, token_end_ms};
-use holdfast_barrier::{Txn, TxnError};
-use holdfast_contract::{Lease, LeaseState, Refusal, mounts};
+use holdfast_barrier::{FormatGate, Txn, TxnError};
+use holdfast_contract::{Kind, Lease, LeaseState, Refusal, mounts};
 use holdfast_lease::{LeaseId, leases};
 use holdfast_types::{MountId, NamespaceId};
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 /// Maximum number of renewed leases whose expiry a restore carries over. The preview counts the others.
 pub(super) const RENEWED_MAX: usize = 25_000;
-/// Maximum size in bytes of the key names whose version numbers a restore carries over. With more, its preview is incomplete.
+/// Maximum size in bytes of the key names whose version numbers a restore carries over. Further keys of a mount share one number.
 const NUMBERED_BYTES_MAX: usize = 100 * 1024;
 const AT_ONCE: usize = 200;
 
@@ -44,6 +44,19 @@ pub(super) struct RenewedLease {
     hash: [u8; 8],
     /// Its expiry and its latest possible one; `None` if it was not active yet in the snapshot.
     times_ms: Option<[u64; 2]>,
+}
+
+/// Announces or withdraws a restore. A state that refuses this must still be replaceable.
+pub(super) async fn give_notice(base: &Base, change: fn(&mut Txn) -> Result<(), TxnError>) {
+    let given = base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+        if txn.supports(FormatGate::CARRIED_PROMISES)? {
+            change(txn)?;
+        }
+        Ok(())
+    });
+    if let Err(error) = Box::pin(given).await {
+        tracing::warn!(%error, "cannot change the notice of a restore");
+    }
 }
 
 fn hash(lease: &Lease) -> [u8; 8] {
@@ -111,21 +124,17 @@ impl OutlivingFacts {
         true
     }
 
-    /// Returns whether all fit.
-    pub(super) fn add_numbers(
-        &mut self,
-        all: BTreeMap<((NamespaceId, MountId), String), u32>,
-    ) -> bool {
+    pub(super) fn add_numbers(&mut self, all: BTreeMap<((NamespaceId, MountId), String), u32>) {
         let mut bytes = 0;
-        all.into_iter().all(|((mount, name), number)| {
+        for ((mount, mut name), number) in all {
             bytes += name.len() + 8;
-            self.mounts
-                .entry(mount)
-                .or_default()
-                .numbers
-                .insert(name, number);
-            bytes <= NUMBERED_BYTES_MAX
-        })
+            if bytes > NUMBERED_BYTES_MAX {
+                Kind::EVERY_NAME.clone_into(&mut name);
+            }
+            let numbers = &mut self.mounts.entry(mount).or_default().numbers;
+            let highest = numbers.entry(name).or_default();
+            *highest = number.max(*highest);
+        }
     }
 
     /// Can be repeated, also by several nodes at once.

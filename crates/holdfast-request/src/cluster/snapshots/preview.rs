@@ -93,7 +93,7 @@ pub(super) async fn compare(
     blocking(move || {
         comparison.namespaces()?;
         let mut facts = OutlivingFacts::new(comparison.live.now_ms());
-        let has_all_numbers = facts.add_numbers(comparison.numbers);
+        facts.add_numbers(comparison.numbers);
         let mut renewed_leases = 0;
         comparison.renewed.sort_unstable();
         for lease in &comparison.renewed {
@@ -114,7 +114,6 @@ pub(super) async fn compare(
         let preview = RestorePreview {
             renewed_leases: can_carry.then_some(renewed_leases),
             complete: comparison.budget > 0
-                && has_all_numbers
                 && listed.len().max(partial.len()).max(only_full.len()) <= LISTED_MAX,
             differences: listed.into_values().take(LISTED_MAX).collect(),
             partial: partial.into_iter().take(LISTED_MAX).collect(),

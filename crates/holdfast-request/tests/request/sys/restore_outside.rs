@@ -4,7 +4,7 @@ use crate::features::leases::{MINUTE_MS, accounts, cluster_with_accounts, mount_
 use crate::fixture::{TestCluster, expect_ok, expect_text};
 use crate::sys::restore_mount::restore_mount;
 use crate::sys::restore_preview::preview;
-use crate::sys::snapshots::Saved;
+use crate::sys::snapshots::{Saved, send};
 use serde_json::{Value as Json, json};
 
 async fn lead_at(cluster: &TestCluster, saved: &Saved, token: &str, minute: u64) {
@@ -159,6 +159,79 @@ async fn number_of_a_lost_key_version_is_never_given_again() {
             node.write(token, &path, lost.clone()).await,
             "a restore has discarded it",
         );
+    }
+}
+
+#[tokio::test]
+async fn number_that_is_given_during_a_restore_is_not_given_again() {
+    let cluster = TestCluster::open().await;
+    cluster.post("sys/namespaces/t", json!({})).await;
+    let mount = json!({ "type": "transit" });
+    cluster.post("t/sys/mounts/transit", mount).await;
+    cluster.post("t/transit/keys/a", json!({})).await;
+    cluster.set_time_ms(MINUTE_MS).await;
+    let saved = Saved::of(&cluster).await;
+    let rotate = async |token: &str| {
+        let rotated = saved
+            .node
+            .write(token, "t/transit/keys/a/rotate", json!({}));
+        rotated.await.ok()?.data?["latest_version"].as_u64()
+    };
+    // A restore that is refused holds nothing back.
+    let foreign = Saved::of(&TestCluster::open().await).await.state;
+    let path = "sys/storage/raft/snapshot";
+    let refused = send(&saved.node, &cluster.root, path, &foreign).await;
+    expect_text(refused, "another cluster");
+    let mut highest = rotate(&cluster.root).await.unwrap();
+
+    let is_restored = std::cell::Cell::new(false);
+    let restoring = async {
+        let token = saved.restore(&cluster).await;
+        is_restored.set(true);
+        token
+    };
+    let rotating = async {
+        while !is_restored.get() {
+            highest = rotate(&cluster.root).await.unwrap_or(highest);
+            tokio::task::yield_now().await;
+        }
+    };
+    let (token, ()) = tokio::join!(restoring, rotating);
+    assert_eq!(rotate(&token).await, Some(highest + 1));
+
+    // The replaced state contains the announcement of its own replacement.
+    let files = std::fs::read_dir(saved.dir.path().join("snapshots"))
+        .unwrap()
+        .flatten();
+    let mut files = files.filter(|it| it.file_name().to_string_lossy().starts_with("before-"));
+    let old = std::fs::read(files.next().unwrap().path()).unwrap();
+    let cluster = TestCluster {
+        root: token,
+        ..cluster
+    };
+    let token = saved.restore_file(&cluster, &old).await;
+    assert_eq!(rotate(&token).await, Some(highest + 2));
+}
+
+#[tokio::test]
+async fn numbers_are_skipped_for_more_keys_than_a_restore_can_name() {
+    let cluster = TestCluster::open().await;
+    let mount = json!({ "type": "transit" });
+    cluster.post("sys/mounts/transit", mount).await;
+    let saved = Saved::of(&cluster).await;
+    let path = |number: u32| format!("transit/keys/{number:0120}");
+    for number in 0..850 {
+        cluster.post(&path(number), json!({})).await;
+    }
+    let rotate = format!("{}/rotate", path(840));
+    cluster.post(&rotate, json!({})).await;
+    // The second restore has only what the first has noted.
+    let root = saved.restore(&cluster).await;
+    let token = saved.restore(&TestCluster { root, ..cluster }).await;
+    for (number, lost) in [(0, 1), (840, 2), (849, 1)] {
+        let key = saved.node.post(&token, &path(number), json!({})).await;
+        let first = key.data.unwrap()["latest_version"].as_u64().unwrap();
+        assert!(first > lost, "key {number} begins at {first}");
     }
 }
 
