@@ -6,6 +6,7 @@ mod graph;
 mod imports;
 mod locked_crates;
 mod output_files;
+mod system_clock;
 mod test_targets;
 pub(crate) mod version;
 
@@ -136,6 +137,7 @@ fn check(path: &str, text: &str) -> Vec<String> {
 fn check_rust_file(path: &str, text: &str) -> Vec<String> {
     let mut errors = imports::check(path, text);
     errors.extend(output_files::check(path, text));
+    errors.extend(system_clock::check(path, text));
     let drops_cursor = |statement: &str| {
         statement.contains("&mut Vec::new()")
             && CURSOR_SCANS.iter().any(|scan| statement.contains(scan))
@@ -252,6 +254,14 @@ mod tests {
             ("crates/a/src/a.rs", "use std::fs;\n"),
             ("crates/a/src/a.rs", "//! A.\ntxn.key_admin()\n"),
             ("crates/holdfast-auth/src/a.rs", "//! A.\nAsker::process()"),
+            (
+                "crates/holdfast-connectors/src/database/mod.rs",
+                "//! A.\nSystemTime::now()",
+            ),
+            (
+                "crates/holdfast-host/src/a.rs",
+                "//! A.\nClusterAuthority::generate(a)",
+            ),
             ("crates/a/src/util.rs", "//! A.\n"),
             ("crates/a/src/a.rs", "//! A.\n#![expect(unsafe_code)]\n"),
             ("crates/a/src/a.rs", "//! A.\nfn a() {} // TODO: later\n"),

@@ -21,10 +21,11 @@ pub use mysql_revocation::named_hosts;
 
 use crate::outbound;
 use crate::tls::Verify;
+use holdfast_types::Date;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 use time::OffsetDateTime;
 use time::macros::format_description;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -109,7 +110,9 @@ pub struct Task {
     pub name: String,
     /// The new password.
     pub password: Zeroizing<String>,
-    /// How long the account is valid from now on, in seconds.
+    /// The cluster's date. This node's clock may be wrong.
+    pub now: Date,
+    /// How long the account is valid from then on, in seconds.
     pub valid_s: u64,
     /// Statements in the system's language, or the system's usual ones if there are none.
     pub statements: Vec<String>,
@@ -134,6 +137,7 @@ impl Task {
             action,
             name: name.to_owned(),
             password: Zeroizing::default(),
+            now: Date::from_unix_s(0),
             valid_s: 0,
             statements: Vec::new(),
             created_by: Vec::new(),
@@ -164,13 +168,20 @@ impl Task {
         !self.name.is_empty() && self.statements.first().is_none_or(alters_it)
     }
 
-    /// The end of the account's validity.
+    /// The end of the account's validity in seconds since the Unix epoch.
+    const fn end_s(&self) -> u64 {
+        self.now
+            .unix_s()
+            .saturating_add(SLACK.as_secs())
+            .saturating_add(self.valid_s)
+    }
+
+    /// The same in SQL.
     fn expiration(&self) -> String {
         let form = format_description!("[year]-[month]-[day] [hour]:[minute]:[second]+0000");
-        let valid = Duration::from_secs(self.valid_s).saturating_add(SLACK);
-        let valid = time::Duration::try_from(valid).ok();
-        valid
-            .and_then(|valid| OffsetDateTime::from(SystemTime::now()).checked_add(valid))
+        i64::try_from(self.end_s())
+            .ok()
+            .and_then(|end| OffsetDateTime::from_unix_timestamp(end).ok())
             .and_then(|end| end.format(form).ok())
             .unwrap_or_else(|| "9999-12-31 23:59:59+0000".to_owned())
     }

@@ -191,10 +191,16 @@ pub(super) fn create(
 fn perform(
     ctx: &mut Context<'_>,
     connection: &Connection,
-    task: Task,
+    mut task: Task,
     new: NewAccount,
     account: Option<Account>,
 ) -> Result<Result<Done, String>, Refusal> {
+    let now_ms = *ctx.once("time of database tasks", |txn| txn.stamp_ms());
+    // A revocation or a rotation must not wait for the clocks to agree.
+    if matches!(task.action, Action::Create | Action::Renew) {
+        ctx.txn.checked_date(now_ms)?;
+    }
+    task.now = *ctx.once("date of database tasks", |txn| txn.date(now_ms));
     let target = Target::of(ctx, connection)?;
     ctx.allow_changes();
     let change = Change {

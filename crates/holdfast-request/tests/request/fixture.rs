@@ -6,6 +6,7 @@ use holdfast_machine::Replica;
 use holdfast_machine::testing::MemoryReplica;
 use holdfast_request::{Answer, Core, NodeInfo};
 use holdfast_types::CanonPath;
+use holdfast_types::Date;
 use serde_json::{Map, Value as Json, json};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -248,6 +249,18 @@ impl TestCluster {
         self.other
             .post(&self.root, "kv/clock", json!({ "now": now_ms }))
             .await;
+    }
+
+    /// The date by the clock of the machine, with which other systems compare the cluster's.
+    pub(crate) fn real_ms(&self) -> u64 {
+        self.node.0.barrier().environment().wall_ms()
+    }
+
+    /// Sets the clocks of all nodes. The cluster's date follows with `correct_offset`.
+    pub(crate) fn set_clocks(&self, unix_ms: u64) {
+        let status = self.node.0.barrier().clock_status().unwrap();
+        self.replica
+            .step_clocks(Date::from_unix_ms(unix_ms).ms_after(status.calendar.date(status.now_ms)));
     }
 
     /// The number of stored records.

@@ -7,7 +7,7 @@
 
 use super::names::{ClusterName, ClusterNameError};
 use super::request::CertificateRequest;
-use holdfast_types::NodeId;
+use holdfast_types::{Date, NodeId};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, PublicKeyData, SigningKey as _,
@@ -87,14 +87,22 @@ pub struct ClusterAuthority {
     cluster: ClusterName,
     cert_pem: String,
     issuer: Issuer<'static, KeyPair>,
+    /// The date of what it issues.
+    now: OffsetDateTime,
 }
 
 impl ClusterAuthority {
-    /// Creates a new authority for a cluster.
+    /// Creates the authority for a cluster that does not exist yet, and so has no date of its own.
     pub fn generate(cluster_name: &str) -> Result<Self, AuthorityError> {
+        Self::generate_at(cluster_name, own_date())
+    }
+
+    /// Creates a new authority for a cluster.
+    pub fn generate_at(cluster_name: &str, now: Date) -> Result<Self, AuthorityError> {
+        let now = OffsetDateTime::UNIX_EPOCH + std::time::Duration::from_millis(now.unix_ms());
         let cluster: ClusterName = cluster_name.parse()?;
         let key = KeyPair::generate().map_err(AuthorityError::Issue)?;
-        let params = authority_params(&cluster, &key);
+        let params = authority_params(&cluster, &key, now);
         let cert_pem = params
             .self_signed(&key)
             .map_err(AuthorityError::Issue)?
@@ -104,11 +112,32 @@ impl ClusterAuthority {
             cluster,
             cert_pem,
             issuer,
+            now,
         })
     }
 
-    /// Loads the authority of a cluster from its PEM certificate and key.
+    /// Loads an authority from its PEM certificate and key, for use outside its cluster.
     pub fn load(cluster_name: &str, cert_pem: &str, key_pem: &str) -> Result<Self, AuthorityError> {
+        Self::load_at(cluster_name, cert_pem, key_pem, own_date())
+    }
+
+    /// Whether the first certificate in a PEM text is valid at a date.
+    #[must_use]
+    pub fn is_valid_at(cert_pem: &str, now: Date) -> bool {
+        let now = i64::try_from(now.unix_s()).unwrap_or(i64::MAX);
+        inspect(cert_pem, |found| {
+            (found.validity().not_before.timestamp()..=found.validity().not_after.timestamp())
+                .contains(&now)
+        }) == Some(true)
+    }
+
+    /// Loads the authority of a cluster, which then issues certificates with this date.
+    pub fn load_at(
+        cluster_name: &str,
+        cert_pem: &str,
+        key_pem: &str,
+        now: Date,
+    ) -> Result<Self, AuthorityError> {
         let cluster: ClusterName = cluster_name.parse()?;
         let key = KeyPair::from_pem(key_pem).map_err(|_| AuthorityError::Key)?;
         let (_, pem) = x509_parser::pem::parse_x509_pem(cert_pem.as_bytes())
@@ -126,6 +155,7 @@ impl ClusterAuthority {
             cluster,
             cert_pem: cert_pem.to_owned(),
             issuer,
+            now: OffsetDateTime::UNIX_EPOCH + std::time::Duration::from_millis(now.unix_ms()),
         })
     }
 
@@ -177,7 +207,7 @@ impl ClusterAuthority {
         validity: std::time::Duration,
     ) -> Result<String, AuthorityError> {
         let mut params = self.node_params(node, extra_names)?;
-        params.not_after = OffsetDateTime::now_utc() + validity;
+        params.not_after = self.now + validity;
         let certificate = params.signed_by(request.public_key(), &self.issuer);
         Ok(certificate.map_err(AuthorityError::Issue)?.pem())
     }
@@ -220,11 +250,11 @@ impl ClusterAuthority {
             own.subject().to_string().contains(AUTHORITY_NAME)
                 && constraints.is_some_and(|found| found.value.path_len_constraint.is_none())
         });
-        let mut params = authority_params(&successor.cluster, successor.issuer.key());
+        let mut params = authority_params(&successor.cluster, successor.issuer.key(), self.now);
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         params.use_authority_key_identifier_extension = true;
         // The default is derived from the subject's key, so it would repeat at a second restore.
-        let serial = OffsetDateTime::now_utc().unix_timestamp_nanos();
+        let serial = self.now.unix_timestamp_nanos();
         params.serial_number = Some(serial.to_be_bytes().to_vec().into());
         let signed = params.signed_by(successor.issuer.key(), &self.issuer);
         let signed = signed.map_err(AuthorityError::Issue)?.pem();
@@ -266,7 +296,7 @@ impl ClusterAuthority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = usages;
         params.use_authority_key_identifier_extension = true;
-        set_validity(&mut params, LEAF_VALIDITY);
+        set_validity(&mut params, self.now, LEAF_VALIDITY);
         Ok(params)
     }
 
@@ -283,7 +313,18 @@ impl ClusterAuthority {
     }
 }
 
-fn authority_params(cluster: &ClusterName, key: &KeyPair) -> CertificateParams {
+fn own_date() -> Date {
+    let since = std::time::SystemTime::UNIX_EPOCH
+        .elapsed()
+        .unwrap_or_default();
+    Date::from_unix_s(since.as_secs())
+}
+
+fn authority_params(
+    cluster: &ClusterName,
+    key: &KeyPair,
+    now: OffsetDateTime,
+) -> CertificateParams {
     let mut params = CertificateParams::default();
     // Distinguishes authorities of clusters with the same name in error messages.
     let fingerprint: String = params
@@ -300,7 +341,7 @@ fn authority_params(cluster: &ClusterName, key: &KeyPair) -> CertificateParams {
         KeyUsagePurpose::CrlSign,
         KeyUsagePurpose::DigitalSignature,
     ];
-    set_validity(&mut params, AUTHORITY_VALIDITY);
+    set_validity(&mut params, now, AUTHORITY_VALIDITY);
     params
 }
 
@@ -318,8 +359,7 @@ fn name(common_name: &str, cluster: &ClusterName) -> DistinguishedName {
     name
 }
 
-fn set_validity(params: &mut CertificateParams, validity: Duration) {
-    let now = OffsetDateTime::now_utc();
+fn set_validity(params: &mut CertificateParams, now: OffsetDateTime, validity: Duration) {
     params.not_before = now - BACKDATE;
     params.not_after = now + validity;
 }
@@ -342,7 +382,7 @@ mod tests {
     fn without_subordinates() -> ClusterAuthority {
         let key = KeyPair::generate().unwrap();
         let cluster: ClusterName = "prod".parse().unwrap();
-        let mut params = authority_params(&cluster, &key);
+        let mut params = authority_params(&cluster, &key, OffsetDateTime::now_utc());
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         let cert_pem = params.self_signed(&key).unwrap().pem();
         ClusterAuthority::load("prod", &cert_pem, &key.serialize_pem()).unwrap()

@@ -17,7 +17,7 @@ mod rpc;
 
 pub use pool::Plugins;
 
-use super::{Action, SLACK, TIME_MAX, Task, slot};
+use super::{Action, TIME_MAX, Task, slot};
 use crate::gate;
 use data_encoding::HEXLOWER;
 use holdfast_proto::dbplugin::{
@@ -28,7 +28,7 @@ use process::Process;
 use serde_json::{Map, Value as Json};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
@@ -399,10 +399,8 @@ fn listed(statements: &[String]) -> Statements {
 }
 
 fn expiration(task: &Task) -> Timestamp {
-    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    let end = (now + SLACK).as_secs().saturating_add(task.valid_s);
     Timestamp {
-        seconds: i64::try_from(end).map_or(LAST_SECOND, |end| end.min(LAST_SECOND)),
+        seconds: i64::try_from(task.end_s()).map_or(LAST_SECOND, |end| end.min(LAST_SECOND)),
     }
 }
 

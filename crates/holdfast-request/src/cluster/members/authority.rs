@@ -6,7 +6,7 @@ use crate::cluster::own_state::OwnState;
 use holdfast_barrier::{BeginError, FormatGate, Name, Stored, Txn, TxnError};
 use holdfast_contract::{Refusal, mounts};
 use holdfast_transport::{AuthorityError, CertificateRequest, ClusterAuthority};
-use holdfast_types::{Class, NamespaceId, NodeId};
+use holdfast_types::{Class, Date, NamespaceId, NodeId};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,6 +55,11 @@ pub(crate) fn cluster_name(txn: &mut Txn) -> Result<String, Refusal> {
 }
 
 /// The error when the key is not in the cluster.
+/// The date for a certificate.
+pub(super) fn date(txn: &Txn) -> Result<Date, TxnError> {
+    txn.checked_date(txn.stamp_ms())
+}
+
 pub(super) fn missing() -> Refusal {
     Refusal::Invalid(
         "this cluster cannot issue certificates: set peer.ca_key_file in one node's configuration to the key of its \
@@ -64,8 +69,14 @@ pub(super) fn missing() -> Refusal {
 }
 
 impl Authority {
-    pub(super) fn open(&self) -> Result<ClusterAuthority, Refusal> {
-        ClusterAuthority::load(&self.cluster, &self.cert_pem, &self.key_pem).map_err(refused)
+    pub(super) fn open(&self, now: Date) -> Result<ClusterAuthority, Refusal> {
+        ClusterAuthority::load_at(&self.cluster, &self.cert_pem, &self.key_pem, now)
+            .map_err(refused)
+    }
+
+    /// Fails unless the key belongs to the certificate.
+    pub(super) fn check(&self) -> Result<(), Refusal> {
+        self.open(Date::from_unix_s(0)).map(drop)
     }
 }
 
@@ -90,7 +101,7 @@ pub(crate) async fn store_authority(
     own_state: &OwnState,
     authority: &Authority,
 ) -> Result<(), Refusal> {
-    authority.open()?;
+    authority.check()?;
     let discard = own_state.discards_restored_ca();
     base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
         if load(txn)?
@@ -142,8 +153,9 @@ pub(crate) fn certify_node(
         return Ok(None);
     };
     let request = CertificateRequest::parse(request_pem).map_err(refused)?;
+    // The local state may be old. The caller has compared this node's clock with its peers', if it can reach any.
     let issued = authority
-        .open()?
+        .open(txn.wall_date())?
         .certify_node(&request, node, names, validity);
     let chain = restored_ca::chain(&mut txn)?;
     Ok(Some(issued.map_err(refused)? + &chain))

@@ -188,7 +188,8 @@ impl CaRotation {
             txn.fill_random(&mut seed);
             generate(seed)
         } else {
-            let made = ClusterAuthority::generate(&old.cluster).map_err(authority::refused)?;
+            let made = ClusterAuthority::generate_at(&old.cluster, authority::date(txn)?)
+                .map_err(authority::refused)?;
             Authority {
                 cert_pem: made.cert_pem().to_owned(),
                 key_pem: made.key_pem().to_string(),
@@ -240,10 +241,12 @@ impl CaRotation {
                         );
                     }
                     self.swap(txn)?;
+                    check_issuer_is_valid(txn)?;
                     Switched
                 }
                 ("finish", Switched) => {
                     self.check_confirmed(status)?;
+                    check_issuer_is_valid(txn)?;
                     invitations::void_all(txn)?;
                     schedule::run_all(txn)?;
                     txn.change_key_history(|history| history.exposes_ca &= !self.ends_exposure)?;
@@ -291,6 +294,16 @@ impl CaRotation {
 fn issuer(txn: &mut Txn) -> Result<Arc<Authority>, Refusal> {
     let text = "this cluster does not have the key of its CA; follow \"Rotating your own CA\" in docs/operations/tls.md";
     authority::load(txn)?.map_or_else(|| refuse(text), Ok)
+}
+
+/// An earlier release dated a new CA by the clock of one node.
+fn check_issuer_is_valid(txn: &mut Txn) -> Result<(), Refusal> {
+    if ClusterAuthority::is_valid_at(&issuer(txn)?.cert_pem, authority::date(txn)?) {
+        return Ok(());
+    }
+    refuse(
+        "the new CA is not valid at the cluster's date, so clients would refuse the cluster; roll back, and prepare again",
+    )
 }
 
 /// `sys/rotate/ca`.

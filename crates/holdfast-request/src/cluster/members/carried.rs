@@ -159,7 +159,7 @@ pub(crate) async fn restore_members(
         let is_genuine = carried
             .authority
             .as_ref()
-            .is_some_and(|ca| is_trusted(ca) && ca.open().is_ok());
+            .is_some_and(|ca| is_trusted(ca) && ca.check().is_ok());
         CarriedComparison::store(&mut txn, comparison)?;
         invitations::continue_at(&mut txn, carried.next_id)?;
         plans::store(&mut txn, &carried.plans)?;

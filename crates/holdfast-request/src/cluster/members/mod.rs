@@ -170,7 +170,7 @@ async fn identify(
         drop(view);
         plans::store(&mut txn, &plans)?;
         let authority = authority::load(&mut txn)?.ok_or_else(authority::missing)?;
-        let certificate = authority.open()?.certify_node(
+        let certificate = authority.open(authority::date(&txn)?)?.certify_node(
             &request,
             NodeId(guest.node),
             // Its address is confirmed when it becomes a member.
@@ -431,7 +431,9 @@ fn read_guest(request: &CertificateRequest, fields: &Fields) -> Result<Guest, Re
 /// The cluster's certificate authority, if the cluster has its key.
 pub(crate) fn authority(txn: &mut Txn) -> Result<Option<ClusterAuthority>, Refusal> {
     let stored = authority::load(txn)?;
-    stored.map(|stored| stored.open()).transpose()
+    stored
+        .map(|stored| stored.open(txn.date(txn.rough_stamp_ms())))
+        .transpose()
 }
 
 /// The certificate of the cluster's authority, for `sys/cluster/authority`.

@@ -10,7 +10,7 @@ use crate::base::Base;
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
 use holdfast_contract::Refusal;
 use holdfast_transport::{AuthorityError, ClusterAuthority};
-use holdfast_types::{Class, NamespaceId};
+use holdfast_types::{Class, Date, NamespaceId};
 use serde::{Deserialize, Serialize};
 
 /// Maximum number of earlier CAs that verify a cluster after repeated disaster recovery or CA rotations.
@@ -49,7 +49,7 @@ pub(super) fn cross_sign(txn: &mut Txn, own: &Authority, discard: bool) -> Resul
     {
         chain = stored.map_or_else(Vec::new, |stored| stored.chain.clone());
         if !ClusterAuthority::is_among(&restored.cert_pem, &own.cert_pem) {
-            match sign(&restored, own) {
+            match sign(&restored, own, authority::date(txn)?) {
                 Ok(signed) => chain.insert(0, signed),
                 Err(error) => {
                     tracing::warn!(%error, "the snapshot's CA cannot cross-sign, so its clients need this cluster's ca.pem");
@@ -73,7 +73,8 @@ pub(super) fn chain_of_successor(
     old: &Authority,
     new: &Authority,
 ) -> Result<Vec<String>, Refusal> {
-    let signed = match old.open()?.cross_sign(&new.open()?) {
+    let now = authority::date(txn)?;
+    let signed = match old.open(now)?.cross_sign(&new.open(now)?) {
         Err(AuthorityError::CrossSign) => return Ok(Vec::new()),
         signed => signed.map_err(authority::refused)?,
     };
@@ -92,8 +93,8 @@ pub(super) fn swap_chain(txn: &mut Txn, other: &mut Vec<String>) -> Result<(), T
     txn.store(&name(), &record)
 }
 
-fn sign(restored: &Authority, own: &Authority) -> Result<String, Refusal> {
-    let signed = restored.open()?.cross_sign(&own.open()?);
+fn sign(restored: &Authority, own: &Authority, now: Date) -> Result<String, Refusal> {
+    let signed = restored.open(now)?.cross_sign(&own.open(now)?);
     signed.map_err(|why| Refusal::Invalid(why.to_string()))
 }
 

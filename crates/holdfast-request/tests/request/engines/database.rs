@@ -18,6 +18,8 @@ const ACCOUNTS: &str = "SELECT count(*) FROM pg_roles WHERE rolname LIKE 'v-%'";
 pub(crate) async fn open(settings: Json, creation: &str) -> TestCluster {
     let cluster = TestCluster::open().await;
     cluster.set_time_ms(MINUTE_MS).await;
+    cluster.set_clocks(cluster.real_ms() - 10_000);
+    cluster.replica.correct_offset();
     let (node, root) = (&cluster.node, &cluster.root);
     node.post(root, "sys/mounts/db", json!({ "type": "database" }))
         .await;

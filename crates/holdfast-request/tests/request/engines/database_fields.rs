@@ -16,6 +16,8 @@ async fn root_password_is_rotated_on_schedule_unless_disabled() {
         return;
     };
     let cluster = open_postgres(&server).await;
+    cluster.set_clocks(cluster.real_ms().next_multiple_of(24 * 60 * MINUTE_MS) + MINUTE_MS);
+    cluster.replica.correct_offset();
     let (node, root) = (&cluster.node, &cluster.root);
     let changes = || server.log().matches("ALTER ROLE \"admin\"").count();
     let settings = json!({ "rotation_period": "3h", "disable_automated_rotation": true });

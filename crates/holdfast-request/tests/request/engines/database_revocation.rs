@@ -5,7 +5,7 @@ use crate::engines::database::{
     account, credentials, open, open_postgres, postgres_settings, static_account,
 };
 use crate::features::leases::{MINUTE_MS, hours_pass};
-use crate::fixture::{TestCluster, Write, expect_ok, expect_refusal};
+use crate::fixture::{TestCluster, Write, expect_denied, expect_ok, expect_refusal, expect_text};
 use serde_json::{Value as Json, json};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -470,4 +470,31 @@ async fn redis_without_a_file_gives_warnings_and_closes_revoked_connections() {
     assert_eq!(&answer, b"+OK\r\n");
     user.revoke(&cluster).await.unwrap();
     assert_eq!(connection.read(&mut answer).unwrap(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn account_has_the_clusters_date_and_not_that_of_its_node() {
+    let Some(server) = DatabaseServer::postgres() else {
+        return;
+    };
+    let cluster = open_postgres(&server).await;
+    let earlier = User::new(&cluster).await;
+    cluster.replica.step_clocks(10 * 24 * 60 * 60 * 1000);
+    expect_text(
+        cluster
+            .write("sys/leases/renew", earlier.lease.clone())
+            .await,
+        "date",
+    );
+    earlier.revoke(&cluster).await.unwrap();
+    cluster.replica.correct_offset();
+    let user = User::new(&cluster).await;
+    let days = format!(
+        "SELECT extract(day FROM rolvaliduntil - now()) FROM pg_roles WHERE rolname = '{}'",
+        user.name
+    );
+    assert_eq!(
+        server.sql("admin", "canary-admin", &days).as_deref(),
+        Ok("10")
+    );
 }

@@ -1,9 +1,10 @@
 //! Tests of invitations and of the settings for members.
 
-use crate::fixture::{Node, TestCluster, expect_denied, expect_ok, expect_refusal};
+use crate::fixture::{Node, TestCluster, expect_denied, expect_ok, expect_refusal, expect_text};
 use holdfast_machine::testing::MemoryReplica;
 use holdfast_request::{Authority, ClusterSettings, SettingsReport, StartSettings};
 use holdfast_transport::{ClusterAuthority, Invitation, NodeKey};
+use holdfast_types::Date;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 use x509_parser::extensions::GeneralName;
@@ -252,4 +253,35 @@ async fn dead_nodes_are_removed_only_with_safe_settings() {
         shown["dead_server_last_contact_threshold"],
         json!("24h0m0s")
     );
+}
+
+#[tokio::test]
+async fn new_certificates_have_the_clusters_date_and_not_that_of_its_node() {
+    const YEAR_MS: u64 = 365 * 24 * 3600 * 1000;
+    let cluster = cluster().await;
+    let date = Date::from_unix_ms(cluster.real_ms() - YEAR_MS);
+    cluster.set_clocks(date.unix_ms());
+    let prepare = json!({ "step": "prepare" });
+    expect_text(
+        cluster.write("sys/rotate/ca", prepare.clone()).await,
+        "date",
+    );
+    cluster.replica.correct_offset();
+
+    let join = request(&invite(&cluster).await, &NodeKey::generate().unwrap());
+    let joined = cluster
+        .other
+        .post("", "sys/cluster/join", join)
+        .await
+        .data
+        .unwrap();
+    assert!(ClusterAuthority::is_valid_at(
+        joined["certificate"].as_str().unwrap(),
+        date
+    ));
+    let both = cluster.post("sys/rotate/ca", prepare).await.data.unwrap();
+    let both = both["ca_pem"].as_str().unwrap();
+    let new = &both[both.rfind("-----BEGIN").unwrap()..];
+    assert!(ClusterAuthority::is_valid_at(new, date));
+    assert!(!ClusterAuthority::is_valid_at(both, date));
 }
