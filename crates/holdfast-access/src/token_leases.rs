@@ -83,7 +83,7 @@ impl TokenLeases {
         })
     }
 
-    /// The lease with an ID.
+    /// The lease with an ID, which can be from before a move of its auth method.
     ///
     /// # Errors
     /// As [`TokenLease::revoke`].
@@ -93,7 +93,21 @@ impl TokenLeases {
         };
         let valid = validate(txn, key.to_owned())?;
         let lease = valid.and_then(|valid| self.lease(valid.key, (*valid.record).clone()));
-        Ok(lease.filter(|lease| lease.id == id))
+        let Some(issuer) = lease
+            .as_ref()
+            .filter(|lease| lease.id != id)
+            .map(|lease| &lease.record.issuer)
+        else {
+            return Ok(lease);
+        };
+        let mount = issuer
+            .as_ref()
+            .map(|issuer| mounts::by_id(txn, self.namespace, issuer.mount))
+            .transpose()?;
+        let has_moved = mount
+            .flatten()
+            .is_some_and(|(mount, _)| !mount.moved_from.is_empty());
+        Ok(lease.filter(|_| has_moved))
     }
 
     /// The leases of the token with a keyed hash and of its ancestors.
@@ -101,16 +115,10 @@ impl TokenLeases {
     /// # Errors
     /// As [`TokenLease::revoke`].
     pub fn lineage(&self, txn: &mut Txn, key: &str) -> Result<Vec<TokenLease>, TxnError> {
-        let (mut found, mut key) = (Vec::new(), key.to_owned());
-        for _ in 0..=TOKEN_DEPTH_MAX {
-            let Some(record) = load(txn, &key)? else {
-                break;
-            };
-            let parent = record.parent.clone().unwrap_or_default();
-            found.extend(self.lease(key, (*record).clone()));
-            key = parent;
-        }
-        Ok(found)
+        let found = lineage(txn, key)?.into_iter();
+        Ok(found
+            .filter_map(|(key, record)| self.lease(key, record))
+            .collect())
     }
 
     /// The `wanted` leases among the next tokens after `cursor`, which is empty at first. Also
@@ -124,13 +132,44 @@ impl TokenLeases {
         cursor: &mut Vec<u8>,
         wanted: impl Fn(&TokenLease) -> bool,
     ) -> Result<(Vec<TokenLease>, bool), TxnError> {
+        self.next_valid(txn, cursor, |this, key, record| {
+            this.lease(key, record).filter(&wanted)
+        })
+    }
+
+    /// Like [`Self::next_page`], for the tokens of all namespaces, and also for root tokens.
+    ///
+    /// # Errors
+    /// As [`TokenLease::revoke`].
+    pub fn next_tokens(
+        &mut self,
+        txn: &mut Txn,
+        cursor: &mut Vec<u8>,
+        created_until_ms: u64,
+    ) -> Result<(Vec<TokenLease>, bool), TxnError> {
+        self.next_valid(txn, cursor, |_, key, record| {
+            let id = record.path.clone();
+            (!is_anchor(&key) && record.created_ms <= created_until_ms).then_some(TokenLease {
+                id,
+                record,
+                key,
+            })
+        })
+    }
+
+    fn next_valid(
+        &mut self,
+        txn: &mut Txn,
+        cursor: &mut Vec<u8>,
+        select: impl Fn(&Self, String, TokenRecord) -> Option<TokenLease>,
+    ) -> Result<(Vec<TokenLease>, bool), TxnError> {
         let page =
             txn.read_below::<TokenRecord>(&tokens_name(), cursor, PAGE, ScanGuard::PointInTime)?;
         let is_last = page.len() < PAGE;
         let mut found = Vec::new();
         for (key, record) in page {
             if record.is_valid_at(txn.now_ms())
-                && let Some(lease) = self.lease(key, record).filter(&wanted)
+                && let Some(lease) = select(self, key, record)
                 && self.has_valid_children(txn, lease.record.parent.as_deref(), 0)?
             {
                 found.push(lease);
@@ -179,6 +218,23 @@ impl TokenLeases {
         let id = format!("{path}/h{key}");
         Some(TokenLease { id, record, key })
     }
+}
+
+/// The token with a keyed hash and its ancestors.
+///
+/// # Errors
+/// As [`TokenLease::revoke`].
+pub fn lineage(txn: &mut Txn, key: &str) -> Result<Vec<(String, TokenRecord)>, TxnError> {
+    let (mut found, mut key) = (Vec::new(), key.to_owned());
+    for _ in 0..=TOKEN_DEPTH_MAX {
+        let Some(record) = load(txn, &key)? else {
+            break;
+        };
+        let parent = record.parent.clone().unwrap_or_default();
+        found.push((key, (*record).clone()));
+        key = parent;
+    }
+    Ok(found)
 }
 
 /// The path of a login below the path that its mount has now. The recorded one can begin with a

@@ -167,6 +167,16 @@ impl Fields {
         }
     }
 
+    /// Replaces the text of a field, if it has one, as if the client had sent the new one.
+    pub fn replace_text(&mut self, name: &str, text: &str) {
+        for (_, value) in self.values.iter_mut().filter(|(key, _)| *key == name) {
+            *value = Value::Text(text.to_owned());
+        }
+        for (_, raw) in self.written.iter_mut().filter(|(key, _)| *key == name) {
+            *raw = text.into();
+        }
+    }
+
     /// What the body contained under exactly this name, for lists and for public fields that have
     /// older names. Use it only for responses: policies have checked the decoded value.
     #[must_use]

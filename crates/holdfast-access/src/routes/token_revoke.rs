@@ -4,7 +4,9 @@
 //! transaction.
 
 use super::{caller, find_token, given_token, key_by_accessor};
+use crate::refuse_in_child_namespace;
 use crate::token::{revoke, revoke_orphan};
+use crate::tokens::key_of_accessor;
 use holdfast_contract::{Call, Refusal, Reply, SysContext};
 
 pub(super) fn calling_token(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
@@ -24,8 +26,8 @@ fn check_revocable(key: &str) -> Result<(), Refusal> {
 /// Succeeds also if the token does not exist.
 pub(super) fn by_token(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     match given_key(ctx, call)? {
-        Some(key) => revoke_tree(ctx, &key),
-        None => Ok(Reply::none()),
+        Some(key) => Ok(counted(call, revoke_tree(ctx, &key)?, 1)),
+        None => Ok(counted(call, Reply::none(), 0)),
     }
 }
 
@@ -37,9 +39,28 @@ pub(super) fn without_children(ctx: &mut SysContext<'_>, call: &Call) -> Result<
 }
 
 pub(super) fn by_accessor(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    match key_by_accessor(ctx, call)? {
-        Some(key) => revoke_tree(ctx, &key),
-        None => Ok(Reply::none().warn("No token found with this accessor")),
+    if let Some(key) = key_by_accessor(ctx, call)? {
+        return Ok(counted(call, revoke_tree(ctx, &key)?, 1));
+    }
+    let accessor = call.fields.text("accessor").unwrap_or_default();
+    refuse_in_child_namespace(ctx, "the token", |txn, child| {
+        Ok(key_of_accessor(txn, child.id, accessor)?.is_some())
+    })?;
+    Ok(counted(
+        call,
+        Reply::none().warn("No token found with this accessor"),
+        0,
+    ))
+}
+
+/// Vault's response has no content, so the number is sent only on request.
+fn counted(call: &Call, reply: Reply, count: usize) -> Reply {
+    match call.fields.boolean("count") {
+        Some(true) => Reply {
+            sum: Some(("lease_count", count)),
+            ..Reply::none()
+        },
+        _ => reply,
     }
 }
 

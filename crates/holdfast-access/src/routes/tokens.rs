@@ -81,7 +81,7 @@ static TOKEN_ROUTES: &[Route] = &[
     Route::new(
         "revoke",
         "Revokes a token and its children.",
-        &[TOKEN],
+        &[TOKEN, COUNT],
         &[SysMethod::write(token_revoke::by_token)],
     ),
     Route::new(
@@ -100,7 +100,7 @@ static TOKEN_ROUTES: &[Route] = &[
     Route::new(
         "revoke-accessor",
         "Revokes the token with the given accessor and its children.",
-        ACCESSOR_ONLY,
+        &[ACCESSOR, COUNT],
         &[SysMethod::write(token_revoke::by_accessor)],
     ),
     Route::new(
@@ -131,6 +131,12 @@ pub const OWN_TOKEN: Field = Field {
 };
 const ACCESSOR: Field = Field::new("accessor", FieldKind::Text, "The token's accessor.").required();
 const ACCESSOR_ONLY: &[Field] = &[ACCESSOR];
+const COUNT: Field = Field::new(
+    "count",
+    FieldKind::Boolean,
+    "Respond with `lease_count`: 1 if the token was valid, and otherwise 0.",
+)
+.public();
 const INCREMENT: Field = Field::new(
     "increment",
     FieldKind::Duration,

@@ -2,9 +2,10 @@
 
 use super::paths::{self};
 use crate::failure::Failure;
+use crate::response::data_of;
 use crate::session::Session;
 use clap::{Args, Subcommand};
-use holdfast_client::Request;
+use holdfast_client::{CallError, Request};
 use serde_json::{Value as Json, json};
 
 #[derive(Subcommand)]
@@ -59,21 +60,35 @@ impl Lease {
                 paths::show(session, Request::post("sys/leases/renew", body)).await
             }
             Self::Revoke(revoke) => {
-                let (path, mut body) = revoke.route();
-                if revoke.prefix {
-                    body["count"] = Json::from(true);
-                }
-                let response = session.call(Request::post(&path, body)).await?;
-                let count = response.data().and_then(|data| data.get("lease_count"));
+                let (path, body) = revoke.route();
+                let count = revoke_counting(session, &path, body).await?;
                 if session.is_vault() {
                     return session.out.line(&revoke.result_of_vault());
                 }
-                session
-                    .out
-                    .done(&revoke.result(count.and_then(Json::as_u64)))
+                session.out.done(&revoke.result(count))
             }
         }
     }
+}
+
+/// Sends a revocation, and returns how many leases or tokens it has ended. That is unknown with an older server, with Vault's
+/// output, and if `allowed_parameters` of a policy keeps us from asking.
+pub(super) async fn revoke_counting(
+    session: &Session,
+    path: &str,
+    body: Json,
+) -> Result<Option<u64>, Failure> {
+    if !session.is_vault() && !session.prints_curl() {
+        let mut counting = body.clone();
+        counting["count"] = true.into();
+        match session.client.call(Request::post(path, counting)).await {
+            Err(CallError::Refused(refusal)) if refusal.status == 403 => {}
+            result => {
+                return Ok(data_of(&session.answered(path, result).await?)["lease_count"].as_u64());
+            }
+        }
+    }
+    session.call(Request::post(path, body)).await.map(|_| None)
 }
 
 impl Revoke {
@@ -106,15 +121,21 @@ impl Revoke {
         }
     }
 
-    /// `count` is the number of leases below the prefix. Older servers do not return it.
+    /// `count` is the result of [`revoke_counting`].
     fn result(&self, count: Option<u64>) -> String {
         let id = &self.id;
         let leases = match count {
-            _ if !self.prefix => return format!("Revoked: {id}"),
+            Some(0) if !self.prefix => {
+                return format!(
+                    "Nothing was revoked: there is no lease {id}. It may have expired."
+                );
+            }
+            Some(_) if !self.prefix => return format!("Revoked: {id}"),
+            None if !self.prefix => return format!("Revoked (if it existed): {id}"),
             Some(0) => return format!("There were no leases to revoke below {id}"),
             Some(1) => "1 lease".to_owned(),
             Some(count) => format!("{count} leases"),
-            None => "all leases".to_owned(),
+            None => "any leases".to_owned(),
         };
         if self.force {
             format!("Deleted {leases} below {id}. The secrets were not removed.")

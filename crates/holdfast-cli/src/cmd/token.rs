@@ -1,5 +1,6 @@
 //! `holdfast token`: create, look up, renew and revoke tokens, and show their capabilities.
 
+use super::lease::revoke_counting;
 use super::paths::{self, print_response};
 use crate::failure::Failure;
 use crate::input;
@@ -223,15 +224,28 @@ impl Revoke {
                 "the token; its children are orphans now",
             ),
             Some(Mode::Path) => {
-                let prefix = self.target.token.unwrap_or_default();
+                let prefix = self.target.token.as_deref().unwrap_or_default();
                 let path = format!("sys/leases/revoke-prefix/{}", prefix.trim_matches('/'));
                 ((path, Map::new()), "all tokens below the path")
             }
         };
-        session.call(Request::post(&path, body.into())).await?;
-        session
-            .out
-            .success(&format!("Revoked {text}."), "Revoked token (if it existed)")
+        // These two fail unless the token is valid.
+        let count = if self.own || self.mode == Some(Mode::Orphan) {
+            session
+                .call(Request::post(&path, body.into()))
+                .await
+                .map(|_| Some(1))?
+        } else {
+            revoke_counting(session, &path, body.into()).await?
+        };
+        let text = match count {
+            Some(0) => {
+                "Nothing was revoked: there is no such token. It may have expired.".to_owned()
+            }
+            Some(_) => format!("Revoked {text}."),
+            None => format!("Revoked {text}, if there were any."),
+        };
+        session.out.success(&text, "Revoked token (if it existed)")
     }
 }
 

@@ -7,7 +7,7 @@ use crate::base::transactions::WRITE_AGE_MS_MAX;
 use crate::base::{migration, outbound};
 use crate::core::Core;
 use crate::sys;
-use holdfast_access::{Acl, TokenRecord, acl_of_caller};
+use holdfast_access::{Acl, TokenRecord, acl_of_caller, tokens};
 use holdfast_audit::{PolicyResult, Settings};
 use holdfast_barrier::{Freshness, Txn};
 use holdfast_contract::{
@@ -244,7 +244,7 @@ impl Evaluation<'_, '_> {
             self.authenticate()?;
             return Err(Refusal::Denied);
         };
-        let header = given.id;
+        let (header, header_path) = (given.id, given.path.clone());
         let found = match namespaces::find_mount(self.txn, given, &self.seen.request.path)? {
             Ok((namespace, mount, rest)) => {
                 if namespace.id != header {
@@ -261,11 +261,36 @@ impl Evaluation<'_, '_> {
                 Some((mount, rest))
             }
             Err(namespace) => {
+                let in_path = namespace.below(&header_path).unwrap_or_default();
+                let path = self
+                    .seen
+                    .request
+                    .path
+                    .strip_prefix(in_path.trim_end_matches('/'));
                 self.seen.namespace = namespace;
-                None
+                self.locate_disabled(path)?
             }
         };
         self.check_lock(found.as_ref())?;
+        Ok(found)
+    }
+
+    /// See [`steps::find_correctable`]. The search reads all mounts, so only a valid token starts it.
+    fn locate_disabled(
+        &mut self,
+        path: Option<CanonPath>,
+    ) -> Result<Option<(Arc<MountEntry>, CanonPath)>, Refusal> {
+        let request = self.seen.request;
+        let (Some(path), Some(token)) = (path, &request.token) else {
+            return Ok(None);
+        };
+        if request.operation == Operation::Delete || !tokens::exists(self.txn, token)? {
+            return Ok(None);
+        }
+        let found = steps::find_correctable(self.txn, self.seen.namespace.id, &path)?;
+        if found.is_some() {
+            self.seen.path = path;
+        }
         Ok(found)
     }
 
@@ -328,7 +353,10 @@ impl Evaluation<'_, '_> {
         matched: &Matched,
         caller: Option<&Caller>,
     ) -> Result<Evaluated, Refusal> {
-        let (call, decoded) = self.call(matched);
+        let (mut call, decoded) = self.call(matched);
+        if mount.id == mounts::SYSTEM {
+            steps::follow_move(self.txn, self.seen.namespace.id, matched, &mut call)?;
+        }
         let acl = self.rights(caller, matched.route.guard)?;
         let acl = acl.with_names(&matched.names(&mount.path));
         let (base, seen) = (&self.core.base, &mut *self.seen);

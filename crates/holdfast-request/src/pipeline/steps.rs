@@ -3,6 +3,8 @@
 
 pub(super) use crate::features::anomalies::Access;
 pub(super) use crate::features::idempotency::{KeyedCommit, refuse_repetition};
+pub(super) use crate::features::leases::find_correctable;
+pub(super) use crate::features::leases::ids::follow_move;
 pub(super) use crate::features::quotas::RateState;
 
 use super::evaluate::{Evaluated, Next, Seen};

@@ -3,7 +3,7 @@
 use super::mount_settings::{self, FLAGS, SETTINGS, check_options};
 use crate::background::jobs;
 use crate::background::retained;
-use crate::features::leases::routes::REVOKED_AT_ONCE;
+use crate::features::leases::prefixes::{REVOKED_AT_ONCE, revoke_left};
 use holdfast_access::{Capability, Inputs, acl_of_caller};
 use holdfast_contract::{
     Call, Class, Field, FieldKind, Fields, FollowUp, Guard, Kind, MountEntry, Object, Operation,
@@ -427,9 +427,11 @@ fn disable(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     if tune || call.param("path").is_empty() {
         return Err(Refusal::Unsupported);
     }
-    // Succeeds if the mount does not exist, so that clients can repeat the call.
-    let Some(entry) = mounts::at(ctx.txn, ctx.namespace, &path)? else {
-        return Ok(Reply::none());
+    // Succeeds if the mount does not exist, so that clients can repeat the call, unless its secrets remain.
+    let Some(entry) =
+        mounts::at(ctx.txn, ctx.namespace, &path)?.filter(|_| ctx.lookups.progress.is_none())
+    else {
+        return revoke_left(ctx, &path);
     };
     if entry.is_builtin() {
         let text = match entry.is_auth() {
@@ -440,11 +442,16 @@ fn disable(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         return Err(Refusal::Invalid(text));
     }
     // Most mounts have few leases: their secrets are removed before the answer. The leader removes the others.
-    let ended = leases::first_below(ctx.txn, ctx.namespace, entry.id, "", REVOKED_AT_ONCE)?.batch();
+    let mut is_all = true;
+    let ended = leases::first_below(ctx.txn, ctx.namespace, entry.id, "", REVOKED_AT_ONCE)?
+        .reported(&mut is_all);
     for id in &ended {
         leases::end(ctx.txn, ctx.namespace, id)?;
     }
-    let warnings = retained::disable(ctx.txn, ctx.namespace, &entry)?;
+    let mut warnings = retained::disable(ctx.txn, ctx.namespace, &entry)?;
+    if !is_all {
+        warnings.push("Further leases are still being revoked. To wait for them and see errors, disable the mount again.".to_owned());
+    }
     let ended = ended.into_iter().map(|id| (id.mount, id.path)).collect();
     Ok(Reply {
         warnings,

@@ -1,14 +1,15 @@
 //! Open incidents: what is left to do about a leaked credential.
 
 use super::reach::{LEASES_MAX, SECRETS_MAX, find_engine, rotations, show_lease, show_rotation};
+use crate::features::leases::ids;
 use holdfast_barrier::{Name, ScanGuard, Stored};
+use holdfast_contract::mount_walk::CHILD_NAMESPACES;
 use holdfast_contract::{
     Call, Refusal, Replacement, Reply, RotationStatus, SysContext, namespaces,
 };
-use holdfast_lease::{LeaseId, leases};
 use holdfast_types::limits::{PATH_BYTES_MAX, RECORD_PLAINTEXT_BYTES_MAX};
 use holdfast_types::rfc3339;
-use holdfast_types::{CanonPath, Class};
+use holdfast_types::{CanonPath, Class, NamespaceId};
 use holdfast_wire::{INCIDENT_MANUAL_SECRETS_MAX, LeakedLease, ManualRotation, OpenIncident};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -45,7 +46,11 @@ impl Stored for Incident {
 }
 
 fn all(ctx: &SysContext<'_>) -> Name {
-    Name::new(ctx.namespace, Class::Config).with("incident")
+    of_namespace(ctx.namespace)
+}
+
+fn of_namespace(namespace: NamespaceId) -> Name {
+    Name::new(namespace, Class::Config).with("incident")
 }
 
 pub(super) fn load(ctx: &mut SysContext<'_>, id: &str) -> Result<Option<Arc<Incident>>, Refusal> {
@@ -64,10 +69,29 @@ pub(super) fn of_token(ctx: &mut SysContext<'_>, key: &str) -> Result<Option<Str
     Ok(found.map(|(id, _)| id))
 }
 
-pub(super) fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let all = all(ctx);
-    let found = ctx.txn.list(&all, ScanGuard::PointInTime)?.into_iter();
-    Reply::keys(found.map(|child| child.segment).collect())
+/// Those of child namespaces begin with the namespace.
+pub(super) fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
+    let mut all = vec![ctx.namespace];
+    if call.fields.boolean(CHILD_NAMESPACES.name) == Some(true) {
+        all.extend(namespaces::all_below(ctx.txn, ctx.namespace)?);
+    }
+    let mut keys = Vec::new();
+    for id in all {
+        ctx.unverified(|ctx| {
+            let Some(namespace) = namespaces::by_id(ctx.txn, id)? else {
+                return Ok(());
+            };
+            let below = namespace.below(ctx.namespace_path).unwrap_or_default();
+            let found = ctx.txn.list(&of_namespace(id), ScanGuard::PointInTime)?;
+            keys.extend(
+                found
+                    .iter()
+                    .map(|child| format!("{below}{}", child.segment)),
+            );
+            Ok(())
+        })?;
+    }
+    Reply::keys(keys)
 }
 
 pub(super) fn close(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -226,20 +250,19 @@ fn lease(ctx: &mut SysContext<'_>, id: &str) -> Result<Option<LeakedLease>, Refu
     let Ok(path) = CanonPath::parse(id) else {
         return Ok(None);
     };
-    let Ok((namespace, mount, rest)) = namespaces::find_mount(ctx.txn, own, &path)? else {
-        return Ok(None);
-    };
+    let namespace = namespaces::find_mount(ctx.txn, own, &path)?
+        .map_or_else(|last| last, |(namespace, ..)| namespace);
     let below = namespace.below(ctx.namespace_path).unwrap_or_default();
-    let id = LeaseId {
-        mount: mount.id,
-        path: rest.as_str().to_owned(),
-    };
-    let lease = leases::load(ctx.txn, namespace.id, &id)?;
-    Ok(lease.map(|lease| {
-        let mut shown = show_lease(below, &format!("{}{}", mount.path, id.path));
-        shown.error = Some(lease.error.clone());
-        shown
-    }))
+    let path = path
+        .strip_prefix(below.trim_end_matches('/'))
+        .unwrap_or(path);
+    Ok(
+        ids::find(ctx.txn, namespace.id, &path)?.map(|(mount, lease)| {
+            let mut shown = show_lease(below, &format!("{}{}", mount.path, lease.path));
+            shown.error = Some(lease.error.clone());
+            shown
+        }),
+    )
 }
 
 fn show_stored(path: &str, replacement: Replacement) -> ManualRotation {

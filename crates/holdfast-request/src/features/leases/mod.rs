@@ -11,8 +11,10 @@
 //! third step also fails if the client has left.
 
 pub(crate) mod counts;
+pub(crate) mod ids;
 mod import;
 pub(crate) mod issue;
+pub(crate) mod prefixes;
 pub(crate) mod routes;
 mod tokens;
 
@@ -240,11 +242,44 @@ pub(crate) async fn revoke_by_id(
 async fn not_removed(base: &Base, namespace: NamespaceId, mount: MountId, why: &str) -> Refusal {
     let text = match left_by_removed(base, namespace, mount).await {
         Ok(Some((path, count, command))) => format!(
-            "{path}/ is disabled, but its secrets in another system could not be removed yet ({count} left): {why}. The cluster keeps trying. To give up: `{command}`"
+            "{path}/ is disabled, but its secrets in another system could not be removed yet ({count} left): {why}. The cluster keeps trying. You can still correct its connection and roles at {path}/, and then disable it again. To give up: `{command}`"
         ),
         _ => format!("lease is revoked, but its secret could not be removed yet: {why}"),
     };
     Refusal::Upstream(text)
+}
+
+/// The disabled mount at a path that still has leases, if the path is one of its settings. Its revocations may fail until
+/// somebody corrects those.
+pub(crate) fn find_correctable(
+    txn: &mut Txn,
+    namespace: NamespaceId,
+    path: &CanonPath,
+) -> Result<Option<(Arc<MountEntry>, CanonPath)>, Refusal> {
+    const SETTINGS: [&str; 3] = ["config", "role", "roles"];
+    if !path.segments().any(|segment| SETTINGS.contains(&segment)) {
+        return Ok(None);
+    }
+    for mount in mounts::removed(txn, namespace)? {
+        let Some(rest) = path.strip_prefix(mount.path.trim_end_matches('/')) else {
+            continue;
+        };
+        let is_setting = rest
+            .segments()
+            .next()
+            .is_some_and(|first| SETTINGS.contains(&first))
+            && rest.as_str() != "config/rotate-root";
+        // The commit verifies that a lease is left, so nothing is written after the deletion of the mount's data has begun.
+        if is_setting
+            && let Some(id) = leases::first_below(txn, namespace, mount.id, "", 1)?
+                .batch()
+                .pop()
+            && leases::load(txn, namespace, &id)?.is_some()
+        {
+            return Ok(mounts::by_id(txn, namespace, mount.id)?.map(|(mount, _)| (mount, rest)));
+        }
+    }
+    Ok(None)
 }
 
 /// The command that gives up the leases of a removed mount.

@@ -1,29 +1,20 @@
 //! `sys/leases` and its older paths: look up, renew and revoke leased secrets and tokens.
 
 use super::counts::{count, irrevocable};
+use super::ids::{self, MountedLease};
+use super::prefixes::{locate, revoke_force, revoke_prefix};
 use super::{issue, tokens};
 use holdfast_barrier::ScanGuard;
 use holdfast_contract::mount_walk::CHILD_NAMESPACES;
 use holdfast_contract::{
-    Call, Field, FieldKind, FollowUp, Guard, Lease, LeaseState, MountEntry, Refusal, Reply, Route,
-    SysContext, SysMethod, mounts,
+    Call, Field, FieldKind, FollowUp, Guard, LeaseState, Refusal, Reply, Route, SysContext,
+    SysMethod, mounts,
 };
 use holdfast_lease::{LeaseId, leases};
-use holdfast_types::{CanonPath, MountId};
 use serde_json::{Value as Json, json};
-use std::sync::Arc;
-
-/// Maximum number of leases that one step of `revoke-prefix`, or the removal of a mount, revokes before the answer.
-pub(crate) const REVOKED_AT_ONCE: usize = 32;
-/// Maximum number of leases that one step of `revoke-force` deletes.
-const FORCED_AT_ONCE: usize = 500;
-/// Number of leases whose ids are read together.
-const READ_AT_ONCE: usize = 100;
 
 /// The name of the number of revoked leases in a response.
 const REVOKED: &str = "lease_count";
-/// The warning for a path without mounts.
-const NO_MOUNT: &str = "there is no secrets engine at or below this path";
 
 const ID: Field = Field::new("lease_id", FieldKind::Text, "Lease ID.").public();
 const ID_IN_PATH: Field = Field::new("id", FieldKind::Text, "Lease ID.")
@@ -58,7 +49,7 @@ const REMOVED: Field = Field::new(
 const COUNT: Field = Field::new(
     "count",
     FieldKind::Boolean,
-    "Respond with the number of leases, and warn if the path has no secrets engine.",
+    "Respond with the number of leases, and warn if a prefix has no secrets engine.",
 )
 .public();
 const TYPE: Field = Field::new("type", FieldKind::Text, "Must be `irrevocable`.").public();
@@ -77,12 +68,12 @@ const RENEW_IN_PATH: Route = Route {
 const REVOKE: Route = Route::new(
     "leases/revoke",
     "Revokes a lease, if it exists.",
-    &[ID, SYNC],
+    &[ID, SYNC, COUNT],
     &[SysMethod::write(revoke)],
 );
 const REVOKE_IN_PATH: Route = Route {
     pattern: "leases/revoke/{id*}",
-    fields: &[ID_IN_PATH, ID, SYNC],
+    fields: &[ID_IN_PATH, ID, SYNC, COUNT],
     ..REVOKE
 };
 const REVOKE_PREFIX: Route = Route::new(
@@ -111,7 +102,7 @@ const fn older(pattern: &'static str, route: &Route) -> Route {
 
 /// A policy that denies a path below `sys/leases/` also denies its deprecated form. Such a policy
 /// may be older than that form, and the `default` policy grants `sys/renew`.
-fn check_older(ctx: &SysContext<'_>, call: &Call) -> Result<(), Refusal> {
+pub(super) fn check_older(ctx: &SysContext<'_>, call: &Call) -> Result<(), Refusal> {
     let path = call.path.as_str();
     if !path.starts_with("leases/") && (ctx.denies)(&format!("sys/leases/{path}")) {
         return Err(Refusal::Denied);
@@ -176,51 +167,12 @@ fn invalid(text: &str) -> Refusal {
     Refusal::Invalid(text.to_owned())
 }
 
-/// The mount of a lease id or prefix, and the path within the mount.
-fn locate(
-    ctx: &mut SysContext<'_>,
-    text: &str,
-) -> Result<Option<(Arc<MountEntry>, String)>, Refusal> {
-    let path = CanonPath::parse(text.trim_matches('/'))
-        .map_err(|why| Refusal::field("lease_id", &why.to_string()))?;
-    let found = mounts::find(ctx.txn, ctx.namespace, &path)?;
-    Ok(found.map(|(mount, rest)| (mount, rest.as_str().to_owned())))
-}
-
-/// The lease ID in the call, without slashes around it.
-fn given_id(call: &Call) -> Result<&str, Refusal> {
-    let in_body = call.fields.text("lease_id").unwrap_or_default();
-    match (call.param("id"), in_body.trim_end_matches(['\r', '\n'])) {
-        ("", "") => Err(Refusal::field(
-            "lease_id",
-            "is required: lease_id must be specified",
-        )),
-        ("", id) | (id, "") => Ok(id.trim_matches('/')),
-        (id, in_body) if id == in_body => Ok(id),
-        // Policies were checked on the path.
-        _ => Err(Refusal::field(
-            "lease_id",
-            "differs from the id in the path",
-        )),
-    }
-}
-
-/// A lease with its mount.
-type Found = (Arc<MountEntry>, Arc<Lease>);
-
-fn find_lease(ctx: &mut SysContext<'_>, id: &str) -> Result<Option<Found>, Refusal> {
-    let Some((mount, path)) = locate(ctx, id)? else {
-        return Ok(None);
-    };
-    let id = LeaseId {
-        mount: mount.id,
-        path,
-    };
-    Ok(leases::load(ctx.txn, ctx.namespace, &id)?.map(|lease| (mount, lease)))
+fn find_lease(ctx: &mut SysContext<'_>, id: &str) -> Result<Option<MountedLease>, Refusal> {
+    Ok(ids::find(ctx.txn, ctx.namespace, &ids::parse(id)?)?)
 }
 
 fn lookup(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let (id, now_ms) = (given_id(call)?, ctx.stamp_ms());
+    let (id, now_ms) = (ids::given(call)?, ctx.stamp_ms());
     let calendar = ctx.txn.calendar().clone();
     let time = |ms: u64| match ms {
         0 => Json::Null,
@@ -288,7 +240,7 @@ fn list(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn renew(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     check_older(ctx, call)?;
     crate::cluster::members::carried::check(ctx.txn)?;
-    let id = given_id(call)?;
+    let id = ids::given(call)?;
     if tokens::is_of_tokens(id) && tokens::find(ctx, id)?.is_some() {
         return Err(invalid("tokens cannot be renewed through this endpoint"));
     }
@@ -338,30 +290,32 @@ fn renew(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(reply)
 }
 
-fn waits(call: &Call) -> bool {
+pub(super) fn waits(call: &Call) -> bool {
     call.fields.boolean("sync").unwrap_or(true)
 }
 
 fn revoke(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     check_older(ctx, call)?;
-    let id = given_id(call)?;
+    let id = ids::given(call)?;
     let mut reply = Reply::none();
-    if tokens::is_of_tokens(id) {
-        if let Some(token) = tokens::find(ctx, id)? {
-            token.revoke(ctx.txn)?;
-        }
+    if tokens::is_of_tokens(id)
+        && let Some(token) = tokens::find(ctx, id)?
+    {
+        token.revoke(ctx.txn)?;
     } else if let Some((_, lease)) = find_lease(ctx, id)? {
         let id = LeaseId::of(&lease);
         leases::end(ctx.txn, ctx.namespace, &id)?;
         reply.follow_up = waits(call).then(|| FollowUp::Revoke(vec![(id.mount, id.path)]));
+    } else {
+        ids::refuse_elsewhere(ctx, &ids::parse(id)?)?;
+        return Ok(counted(call, reply, 0));
     }
-    reply.status = (!waits(call)).then_some(202);
-    Ok(reply)
+    Ok(counted(call, reply, 1))
 }
 
-/// Completes one part of a revocation below a prefix. Vault's response has no content, so the
+/// Completes a revocation, or one part of it. Vault's response has no content, so the
 /// number and the warnings are sent only on request.
-fn counted(call: &Call, mut reply: Reply, count: usize) -> Reply {
+pub(super) fn counted(call: &Call, mut reply: Reply, count: usize) -> Reply {
     if call.fields.boolean("count") == Some(true) {
         reply.sum = Some((REVOKED, count));
     } else {
@@ -369,171 +323,6 @@ fn counted(call: &Call, mut reply: Reply, count: usize) -> Reply {
     }
     reply.status = (!waits(call)).then_some(202);
     reply
-}
-
-fn given_prefix(call: &Call) -> Result<&str, Refusal> {
-    match call.param("prefix").trim_matches('/') {
-        "" => Err(Refusal::field("prefix", "is required")),
-        prefix => Ok(prefix),
-    }
-}
-
-/// The mounts that can have leases below a prefix, each with the path within it.
-fn places(ctx: &mut SysContext<'_>, prefix: &str) -> Result<Vec<(MountId, String)>, Refusal> {
-    let found = match locate(ctx, prefix)? {
-        Some(found) => vec![found],
-        None => {
-            let above = format!("{prefix}/");
-            let all = mounts::all(ctx.txn, ctx.namespace)?.into_iter();
-            all.filter(|mount| mount.path.starts_with(&above))
-                .map(|mount| (mount, String::new()))
-                .collect()
-        }
-    };
-    let found = found.into_iter();
-    Ok(found.map(|(mount, path)| (mount.id, path)).collect())
-}
-
-/// Like [`places`], for removed mounts that still have leases.
-fn removed_places(
-    ctx: &mut SysContext<'_>,
-    prefix: &str,
-) -> Result<Vec<(MountId, String)>, Refusal> {
-    let prefix = format!("{prefix}/");
-    let mut found = Vec::new();
-    for mount in mounts::removed(ctx.txn, ctx.namespace)? {
-        if mount.path.starts_with(&prefix) {
-            found.push((mount.id, String::new()));
-        } else if let Some(rest) = prefix.strip_prefix(&mount.path) {
-            found.push((mount.id, rest.trim_end_matches('/').to_owned()));
-        }
-    }
-    Ok(found)
-}
-
-/// The warning for a path without mounts, except removed ones.
-fn no_mount(ctx: &mut SysContext<'_>, prefix: &str) -> Result<&'static str, Refusal> {
-    Ok(match removed_places(ctx, prefix)?.is_empty() {
-        true => NO_MOUNT,
-        false => "the secrets engine is disabled, and the cluster removes its secrets",
-    })
-}
-
-/// Up to `limit` leases in these places for which `wanted` returns true.
-fn some_leases(
-    ctx: &mut SysContext<'_>,
-    places: &[(MountId, String)],
-    limit: usize,
-    wanted: impl Fn(&Lease) -> bool,
-) -> Result<Vec<Arc<Lease>>, Refusal> {
-    let (namespace, txn) = (ctx.namespace, &mut *ctx.txn);
-    let mut found = Vec::new();
-    for (mount, path) in places {
-        let mut last = Vec::new();
-        loop {
-            let ids = leases::next_below(txn, namespace, *mount, path, &mut last, READ_AT_ONCE)?;
-            if ids.is_empty() {
-                break;
-            }
-            for id in ids {
-                found.extend(leases::load(txn, namespace, &id)?.filter(|lease| wanted(lease)));
-                if found.len() == limit {
-                    return Ok(found);
-                }
-            }
-        }
-    }
-    Ok(found)
-}
-
-fn revoke_prefix(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    check_older(ctx, call)?;
-    let now_ms = ctx.now_ms();
-    // Also those whose revocation failed too often.
-    let wanted = |lease: &Lease| lease.expires_ms > now_ms || lease.due_ms.is_none();
-    let prefix = given_prefix(call)?;
-    if tokens::is_of_tokens(prefix) {
-        let (reply, count) = tokens::revoke_below(ctx, prefix)?;
-        return Ok(counted(call, reply, count));
-    }
-    let places = places(ctx, prefix)?;
-    // One pass also takes the leases that have ended but still have their secrets. Further ones find what was issued meanwhile.
-    let (mut place, mut cursor) = ctx.progress::<(usize, Vec<u8>)>().unwrap_or_default();
-    let mut ids = Vec::new();
-    while ids.is_empty()
-        && let Some((mount, path)) = places.get(place)
-    {
-        let next = leases::next_below(
-            ctx.txn,
-            ctx.namespace,
-            *mount,
-            path,
-            &mut cursor,
-            REVOKED_AT_ONCE,
-        )?;
-        if next.is_empty() {
-            (place, cursor) = (place + 1, Vec::new());
-        }
-        for id in next {
-            let remains = |lease: Arc<Lease>| {
-                wanted(&lease)
-                    || matches!(lease.state, LeaseState::Active | LeaseState::Revoking)
-                    || lease.attempts > 0
-            };
-            ids.extend(
-                leases::load(ctx.txn, ctx.namespace, &id)?
-                    .is_some_and(remains)
-                    .then_some(id),
-            );
-        }
-    }
-    if ids.is_empty() {
-        let found = some_leases(ctx, &places, REVOKED_AT_ONCE, wanted)?;
-        ids.extend(found.iter().map(|lease| LeaseId::of(lease)));
-    }
-    for id in &ids {
-        leases::end(ctx.txn, ctx.namespace, id)?;
-    }
-    let mut reply = Reply::again_with((place, cursor));
-    if places.is_empty() {
-        reply = reply.warn(no_mount(ctx, prefix)?);
-    }
-    reply.again = !ids.is_empty();
-    let count = ids.len();
-    if waits(call) {
-        let ended = ids.into_iter().map(|id| (id.mount, id.path)).collect();
-        reply.follow_up = Some(FollowUp::Revoke(ended));
-    }
-    Ok(counted(call, reply, count))
-}
-
-fn revoke_force(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    check_older(ctx, call)?;
-    let prefix = given_prefix(call)?;
-    let only_removed = call.fields.boolean("removed") == Some(true);
-    if tokens::is_of_tokens(prefix) && !only_removed {
-        return revoke_prefix(ctx, call);
-    }
-    let mut found = Vec::new();
-    if !only_removed {
-        found = places(ctx, prefix)?;
-    }
-    if found.is_empty() {
-        found = removed_places(ctx, prefix)?;
-    }
-    let mut reply = Reply::none();
-    if found.is_empty() {
-        reply = reply.warn(match only_removed {
-            true => "there is no disabled secrets engine with leases at or below this path",
-            false => NO_MOUNT,
-        });
-    }
-    let found = some_leases(ctx, &found, FORCED_AT_ONCE, |_| true)?;
-    for lease in &found {
-        leases::delete(ctx.txn, ctx.namespace, lease)?;
-    }
-    reply.again = !found.is_empty();
-    Ok(counted(call, reply, found.len()))
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "the signature of every handler")]

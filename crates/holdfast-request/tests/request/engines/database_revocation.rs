@@ -473,6 +473,50 @@ async fn redis_without_a_file_gives_warnings_and_closes_revoked_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn connection_of_a_disabled_mount_can_be_corrected() {
+    let Some(server) = DatabaseServer::postgres() else {
+        return;
+    };
+    let cluster = open_postgres(&server).await;
+    cluster.retain_no_mounts().await;
+    let user = User::new(&cluster).await;
+    server
+        .sql(
+            "admin",
+            "canary-admin",
+            "ALTER ROLE admin PASSWORD 'changed'",
+        )
+        .unwrap();
+    for _ in 0..2 {
+        expect_text(cluster.delete("sys/mounts/db").await, "(1 left)");
+    }
+    assert!(user.sql(&server, "SELECT 1").is_ok());
+    let (correction, other) = (
+        json!({ "password": "changed" }),
+        cluster.token_with("# No rights.").await,
+    );
+    expect_denied(
+        cluster
+            .node
+            .write(&other, "db/config/main", correction.clone())
+            .await,
+    );
+    for refused in [
+        credentials(&cluster).await,
+        cluster.delete("db/config/main").await,
+    ] {
+        expect_text(refused, "no handler for route");
+    }
+    cluster.post("db/config/main", correction.clone()).await;
+    expect_ok(cluster.delete("sys/mounts/db").await);
+    assert!(user.sql(&server, "SELECT 1").is_err());
+    expect_text(
+        cluster.write("db/config/main", correction).await,
+        "no handler for route",
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn account_has_the_clusters_date_and_not_that_of_its_node() {
     let Some(server) = DatabaseServer::postgres() else {
         return;

@@ -11,5 +11,6 @@ mod migration;
 mod policies;
 mod policy_preview;
 mod quotas;
+mod revocation_targets;
 mod token_leases;
 mod wrapping;
