@@ -44,7 +44,7 @@ pub(crate) struct Cli {
 }
 
 /// Flags of every command.
-#[derive(Args)]
+#[derive(Args, Clone)]
 #[command(next_help_heading = "Global options")]
 pub struct Global {
     /// Node URL, such as https://10.0.0.1:8200, or unix:///PATH for the socket of an agent.

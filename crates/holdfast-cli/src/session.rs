@@ -109,6 +109,18 @@ impl Session {
         Self::open_with(global, &|_| None)
     }
 
+    /// For a command that needs only the token.
+    pub(crate) fn open_without_tls_files(global: Global) -> Result<Self, Failure> {
+        let is_file = |name: &str| {
+            ["_CACERT", "_CAPATH", "_CLIENT_CERT", "_CLIENT_KEY"]
+                .iter()
+                .any(|end| name.ends_with(end))
+        };
+        Self::open_with(global, &|name| {
+            std::env::var(name).ok().filter(|_| !is_file(name))
+        })
+    }
+
     fn open_with(global: Global, env: &dyn Fn(&str) -> Option<String>) -> Result<Self, Failure> {
         let out = global.output();
         Self::new(Settings::resolve(global, env)?, out)

@@ -82,3 +82,17 @@ fn curl_command_gets_the_token_from_the_same_program() {
         assert!(text.contains(&format!("$({name} print token)")), "{text}");
     }
 }
+
+#[test]
+fn token_is_printed_although_the_ca_file_is_lost() {
+    let output = Command::new(env!("CARGO_BIN_EXE_holdfast-cli"))
+        .args(["print", "token"])
+        .env_clear()
+        .envs([
+            ("HOLDFAST_TOKEN", "s3cret"),
+            ("HOLDFAST_CACERT", "lost.pem"),
+        ])
+        .output()
+        .unwrap();
+    assert_eq!(output.stdout, b"s3cret\n");
+}

@@ -256,7 +256,12 @@ fn dispatch(cli: Cli, server: ServerCommands, hardening: &Hardening) -> Result<E
         Command::Cluster(cluster::Cluster::Invite(c)) => client(global, async |s| c.run(s).await),
         Command::Cluster(cluster::Cluster::Settings(c)) => client(global, async |s| c.run(s).await),
         Command::VersionHistory => client(global, catalog::version_history),
-        Command::Print(c) => client(global, async |s| c.run(s)),
+        Command::Print(c) => match Session::open(global.clone()) {
+            Ok(session) => run_in(session, true, async |s| c.run(s)),
+            Err(_) => run_in(Session::open_without_tls_files(global)?, false, async |s| {
+                c.run(s)
+            }),
+        },
         Command::Write(c) => client(global, async |s| c.run(s, Request::post).await),
         Command::Patch(c) => client(global, async |s| c.run(s, Request::patch).await),
         Command::Access(c) => client(global, async |s| c.run(s).await),

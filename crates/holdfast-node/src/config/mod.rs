@@ -544,7 +544,9 @@ impl Config {
     #[must_use]
     pub fn snapshot_directory(&self) -> PathBuf {
         let own = self.snapshots.directory.clone();
-        own.unwrap_or_else(|| self.node.data_dir.join("backups"))
+        let directory = own.unwrap_or_else(|| self.node.data_dir.join("backups"));
+        // The URLs of its files contain it.
+        std::path::absolute(&directory).unwrap_or(directory)
     }
 
     /// This node's id.

@@ -68,6 +68,11 @@ pub(crate) async fn api_path(session: &Session, path: &str) -> String {
 impl Location {
     /// Asks the server for the mount of a path that begins with it.
     pub(crate) async fn find(session: &Session, full_path: &str) -> Result<Self, Failure> {
+        if full_path.trim_matches('/').is_empty() && !session.is_vault() {
+            return Err(Failure::local(
+                "the path must begin with a KV mount, such as secret/",
+            ));
+        }
         let sys = session.client.sys();
         let mount = sys.mount_of(full_path.trim_matches('/')).await?;
         Self::new(&mount, full_path, session.dialect())
