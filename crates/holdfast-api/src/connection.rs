@@ -9,6 +9,7 @@ use crate::render;
 use crate::router::Router;
 use crate::slots::{Slot, SlotPool};
 use crate::tls::LiveTls;
+use crate::unread::BodyFate;
 use crate::unsent::{Receiver, Unsent};
 use axum::body::Body;
 use holdfast_contract::Refusal;
@@ -291,6 +292,7 @@ where
         let is_http1 = request.version() < Version::HTTP_2;
         let dropped = shared.drops(&request).then(|| Arc::clone(&client.slot));
         let place = shared.admit(&request, client.peer, &mut origin);
+        let (request, fate) = BodyFate::track(request);
         // In a box of its own, so that a refused request takes little memory until its answer is sent.
         let answer = place.map(|place| {
             let shared = Arc::clone(&shared);
@@ -301,7 +303,7 @@ where
             Box::pin(async move {
                 tokio::select! {
                     biased; // an answer that is there is given, even if the place was just taken away
-                    response = shared.router.answer(request.map(Body::new), origin) => response,
+                    response = shared.router.answer(request, origin) => response,
                     () = place.revoked() => render::refusal(too_many()).map(Body::from),
                 }
             })
@@ -316,8 +318,9 @@ where
                 Ok(answer) => answer.await,
                 Err(refusal) => render::refusal(refusal).map(Body::from),
             };
+            let is_usable = !is_refused && fate.finish(shared.router.bodies()).await;
             // HTTP/2 has a message of its own for this.
-            if is_http1 && (is_refused || stopping.has_changed().is_err()) {
+            if is_http1 && (!is_usable || stopping.has_changed().is_err()) {
                 let close = HeaderValue::from_static("close");
                 response.headers_mut().insert(CONNECTION, close);
             }

@@ -9,9 +9,9 @@ use crate::{headers, help, render, transfer};
 use axum::body::{Body, HttpBody as _};
 use holdfast_contract::{Effect, Incoming, Operation, Refusal};
 use holdfast_request::Answer;
-use http::header::{CONNECTION, CONTENT_LENGTH};
+use http::header::CONTENT_LENGTH;
 use http::request::Parts;
-use http::{HeaderMap, HeaderValue, Method, Request, Response, Version};
+use http::{HeaderMap, HeaderValue, Method, Request, Response};
 use serde_json::Map;
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -34,19 +34,9 @@ impl HttpFront {
     pub(crate) async fn answer(&self, request: Request<Body>, origin: Origin) -> Response<Body> {
         let (parts, body) = request.into_parts();
         let method = parts.method.clone();
-        let version = parts.version;
-        let mut response = match self.serve(parts, body, origin).await {
-            Ok(response) => response,
-            Err(Unserved { refusal, close }) => {
-                let mut response = render::refusal(refusal).map(Body::from);
-                if close && version < Version::HTTP_2 {
-                    response
-                        .headers_mut()
-                        .insert(CONNECTION, HeaderValue::from_static("close"));
-                }
-                response
-            }
-        };
+        let served = self.serve(parts, body, origin).await;
+        let mut response =
+            served.unwrap_or_else(|refusal| render::refusal(refusal).map(Body::from));
         if method == Method::HEAD {
             if let Some(length) = response.body().size_hint().exact() {
                 let length = HeaderValue::from(length);
@@ -62,7 +52,7 @@ impl HttpFront {
         mut parts: Parts,
         body: Body,
         mut origin: Origin,
-    ) -> Result<Response<Body>, Unserved> {
+    ) -> Result<Response<Body>, Refusal> {
         let handshake = Handshake::of(&mut parts);
         let deadline = Instant::now() + self.request_time;
         let RequestLine {
@@ -76,8 +66,9 @@ impl HttpFront {
                 .dispatch
                 .admit(operation, &namespace, path.as_str(), &origin)
         {
-            let close = !self.bodies.skip(body).await;
-            return Err(Unserved { refusal, close });
+            // Also for HTTP/2, where many reset streams can end the connection.
+            self.bodies.skip(body).await;
+            return Err(refusal);
         }
         let mut incoming = Incoming {
             request_id: request_id(),
@@ -126,7 +117,7 @@ impl HttpFront {
         incoming: &mut Incoming,
         origin: &mut Origin,
         deadline: Instant,
-    ) -> Result<(), Unserved> {
+    ) -> Result<(), Refusal> {
         let operation = incoming.operation;
         if operation == Operation::Patch {
             headers::require_merge_patch(headers)?;
@@ -140,15 +131,11 @@ impl HttpFront {
                 BodyClass::of_token(incoming.token.as_deref())
             };
             let arriving = self.bodies.read(body, class, origin.source(), deadline);
-            let whole = arriving.await;
-            let whole = whole.map_err(|refusal| Unserved {
-                refusal,
-                close: true,
-            })?;
+            let whole = arriving.await?;
             incoming.body = whole.object(headers)?;
             origin.body = whole.memory;
         } else {
-            // Frees the part of an unused body that has arrived.
+            // With HTTP/2, this frees the part of an unused body that has arrived.
             drop(body);
         }
         Ok(())
@@ -161,14 +148,14 @@ fn respond(
     operation: Operation,
     handshake: Option<Handshake>,
     origin: &Origin,
-) -> Result<Response<Body>, Unserved> {
+) -> Result<Response<Body>, Refusal> {
     if operation == Operation::Patch && matches!(answer.result, Err(Refusal::NotFound)) {
         // Vault sends no body here.
         return Ok(render::response(answer).map(|_| Body::empty()));
     }
     let mut reply = answer.result.as_mut().ok();
     if let Some(notices) = reply.as_mut().and_then(|reply| reply.notices.take()) {
-        return Ok(events::begin(notices, handshake, origin)?);
+        return events::begin(notices, handshake, origin);
     }
     let parts = reply.and_then(|reply| reply.parts.take());
     let response = render::response(answer);
@@ -176,22 +163,6 @@ fn respond(
         Some(parts) => response.map(|_| transfer::send(parts, origin)),
         None => response.map(Body::from),
     })
-}
-
-/// A request refused before it reached the pipeline.
-struct Unserved {
-    refusal: Refusal,
-    /// The body was not read to its end, so the connection cannot be used again.
-    close: bool,
-}
-
-impl From<Refusal> for Unserved {
-    fn from(refusal: Refusal) -> Self {
-        Self {
-            refusal,
-            close: false,
-        }
-    }
 }
 
 /// A random UUID for a request. It is only for logs, so it may be zero when the system gives no random bytes.

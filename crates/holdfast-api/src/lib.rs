@@ -45,6 +45,7 @@ mod tls;
 mod to_its_end;
 mod transfer;
 mod ui;
+mod unread;
 mod unsent;
 mod verb;
 

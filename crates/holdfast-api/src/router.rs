@@ -37,6 +37,10 @@ impl Router {
         }
     }
 
+    pub(crate) fn bodies(&self) -> &BodyBudget {
+        &self.http.bodies
+    }
+
     pub(crate) async fn answer(&self, request: Request<Body>, origin: Origin) -> Response<Body> {
         if let Err(why) = check_host(&request) {
             return render::refusal(Refusal::Invalid(why.to_owned())).map(Body::from);

@@ -326,7 +326,8 @@ pub(crate) async fn discard(body: Body, most: usize) {
 async fn discard_to_end(mut body: Body, most: usize) -> bool {
     let mut left = most;
     let reading = async {
-        while let Some(Ok(frame)) = body.frame().await {
+        while let Some(frame) = body.frame().await {
+            let Ok(frame) = frame else { return false };
             left = left.saturating_sub(frame.data_ref().map_or(0, Bytes::len));
             if left == 0 {
                 return false;

@@ -301,3 +301,47 @@ async fn overloaded_node_refuses_before_parsing_and_keeps_the_connection() {
     pipeline.slow.notify_one();
     assert!(flood.join_all().await.iter().all(|queued| queued.0 == 200));
 }
+
+/// Reads one response. Returns its head in lower case.
+async fn response_head(stream: &mut TcpStream) -> String {
+    let mut head = String::new();
+    while !head.ends_with("\r\n\r\n") {
+        head.push(char::from(stream.read_u8().await.unwrap()).to_ascii_lowercase());
+    }
+    let length = |line: &str| line.strip_prefix("content-length: ")?.parse().ok();
+    let mut body = vec![0; head.lines().find_map(length).unwrap_or(0)];
+    stream.read_exact(&mut body).await.unwrap();
+    head
+}
+
+#[tokio::test]
+async fn unread_body_is_skipped_or_the_close_is_announced() {
+    let (served, _) = scripted(Limits::default()).await;
+    let body = vec![b' '; 200_000];
+    for start in [
+        "PATCH /v1/a HTTP/1.1\r\nhost: h",
+        "POST /v1/a//b HTTP/1.1\r\nhost: h",
+        "POST /v1/a HTTP/1.1\r\nhost: h\r\nx-vault-wrap-ttl: x",
+        "POST /v1/a HTTP/1.1\r\nhost: h\r\nx-holdfast-node: 99",
+        "POST /v1/a HTTP/1.1",
+        "POST /other HTTP/1.1\r\nhost: h",
+        "PUT /ui/x HTTP/1.1\r\nhost: h",
+        "GET /v1/a HTTP/1.1\r\nhost: h",
+    ] {
+        let head = format!("{start}\r\ncontent-length: {}\r\n\r\n", body.len());
+        let mut stream = TcpStream::connect(served.addr).await.unwrap();
+        for _ in 0..2 {
+            stream.write_all(head.as_bytes()).await.unwrap();
+            stream.write_all(&body).await.unwrap();
+            let response = response_head(&mut stream).await;
+            assert!(!response.contains("connection: close"), "{start}");
+        }
+    }
+    for more in ["", "expect: 100-continue\r\n"] {
+        let head = format!("PATCH /v1/a HTTP/1.1\r\nhost: h\r\n{more}content-length: 9\r\n\r\n");
+        let mut stream = TcpStream::connect(served.addr).await.unwrap();
+        stream.write_all(head.as_bytes()).await.unwrap();
+        let response = response_head(&mut stream).await;
+        assert!(response.contains(" 415 ") && response.contains("connection: close"));
+    }
+}
