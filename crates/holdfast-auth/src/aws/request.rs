@@ -37,6 +37,14 @@ const SENT: [&str; 11] = [
     "x-amz-user-agent",
     "x-amzn-trace-id",
 ];
+/// Headers that are sent only if the signature covers them. Those of `X-Amz-` complete Vault's defaults.
+const SENT_IF_SIGNED: [&str; 5] = [
+    "accept-encoding",
+    "x-amz-algorithm",
+    "x-amz-credential",
+    "x-amz-signature",
+    "x-amz-signedheaders",
+];
 /// The parameters that the URL of a `GET` request can have.
 const IN_QUERY: [&str; 11] = [
     "Action",
@@ -255,9 +263,14 @@ impl WhoSigned {
             if SET_ANEW.contains(&name.as_str()) {
                 continue;
             }
+            // Every request has this one, because the response must be JSON.
+            if name == "accept" && value == "application/json" {
+                continue;
+            }
             let extra = config.allowed_sts_header_values.iter();
             let mut extra = extra.map(|name| name.to_ascii_lowercase());
             if SENT.contains(&name.as_str())
+                || SENT_IF_SIGNED.contains(&name.as_str()) && is_signed(name)
                 || name.as_str() == SERVER_ID
                 || extra.any(|other| other == *name)
             {

@@ -78,8 +78,11 @@ async fn answer(mut stream: TcpStream) {
         (BODY, "application/json")
     );
     let given = &headers["authorization"];
+    let signed = given.split_once("SignedHeaders=").unwrap().1;
+    let signed = signed.split_once(',').unwrap().0;
+    assert!(signed.contains("accept-encoding") || !headers.contains_key("accept-encoding"));
     let owner = KEYS.iter().find(|(key, _)| {
-        let expected = signature(key, &headers, SIGNED, body);
+        let expected = signature(key, &headers, signed, body);
         given.contains(&format!("Credential={key}/")) && given.ends_with(&expected)
     });
     let error =
@@ -233,6 +236,36 @@ async fn private_endpoint_gets_requests_that_are_signed_for_a_public_one() {
     let refusal = expect_refusal(aws.login(other).await).to_string();
     assert!(refusal.contains("iam_request_url"), "{refusal}");
     assert_eq!(aws.requests.load(Ordering::SeqCst), 2);
+}
+
+#[tokio::test]
+async fn signature_may_cover_the_headers_of_http_clients() {
+    let aws = Aws::open().await;
+    for (name, value) in [
+        ("accept-encoding", "identity"),
+        ("accept-encoding", ""),
+        ("accept", "application/json"),
+    ] {
+        let headers = [
+            (name, value),
+            ("host", &aws.host),
+            ("x-amz-date", "20260101T000000Z"),
+            ("x-vault-aws-iam-server-id", "here"),
+        ];
+        let mut headers = BTreeMap::from(headers.map(|(a, b)| (a.to_owned(), b.to_owned())));
+        let signed = format!("{name};{SIGNED}");
+        let signature = signature("KEYWEB", &headers, &signed, BODY);
+        let authorization = format!(
+            "AWS4-HMAC-SHA256 Credential=KEYWEB/20260101/us-east-1/sts/aws4_request, SignedHeaders={signed}, Signature={signature}"
+        );
+        headers.insert("authorization".to_owned(), authorization);
+        let mut request = aws.request("KEYWEB");
+        request["iam_request_headers"] = json!(headers);
+        expect_ok(aws.login(request).await);
+    }
+    let mut unsigned = aws.request("KEYWEB");
+    unsigned["iam_request_headers"]["Accept-Encoding"] = json!("gzip");
+    expect_ok(aws.login(unsigned).await);
 }
 
 #[tokio::test]
