@@ -161,16 +161,20 @@ impl Core {
                 diagnostics::act(process, in_flight, streams, now_ms, action, fields, request).await
             }
             NodeAction::OpenApi => Ok(Reply::bare(openapi::document(&base.kinds, fields))),
-            NodeAction::Metrics => {
-                self.own_state.note_metrics_read(barrier, client);
-                Ok(telemetry::scrape(&Sources {
-                    base,
-                    certificates: self.own_state.certificates(),
-                    accesses: &self.accesses,
-                    devices: &self.devices,
-                    observed: &self.observed,
-                }))
-            }
+            NodeAction::Metrics => Ok(self.metrics(request)),
         }
+    }
+
+    fn metrics(&self, request: &Request) -> Reply {
+        self.own_state
+            .note_metrics_read(&self.base.barrier, &request.client);
+        let sources = Sources {
+            base: &self.base,
+            certificates: self.own_state.certificates(),
+            accesses: &self.accesses,
+            devices: &self.devices,
+            observed: &self.observed,
+        };
+        telemetry::scrape(&sources, request)
     }
 }

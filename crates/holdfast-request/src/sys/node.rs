@@ -216,7 +216,7 @@ pub(crate) static ROUTES: &[Route] = &[
     ),
     route(
         "metrics",
-        "Returns the metrics of this node in the Prometheus format.",
+        "Returns the metrics of this node in the Prometheus format, or in Vault's JSON format for `Accept: application/json`.",
         &[Field::refused("format", FieldKind::Text, "\"prometheus\"", "The only format is `prometheus`.").public()],
         Guard::Token,
         &[Method::node(Operation::Read, NodeAction::Metrics)],

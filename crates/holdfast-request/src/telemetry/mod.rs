@@ -14,9 +14,11 @@ mod process;
 mod sheet;
 mod state;
 pub(crate) mod vault;
+mod vault_json;
 
 pub(crate) use state::Sources;
 
+use crate::base::request::Request;
 use holdfast_contract::{Form, Reply};
 use prometheus_client::encoding::text::{encode_eof, encode_registry};
 use serde_json::json;
@@ -24,7 +26,10 @@ use serde_json::json;
 const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// The response with all metrics.
-pub(crate) fn scrape(sources: &Sources<'_>) -> Reply {
+pub(crate) fn scrape(sources: &Sources<'_>, request: &Request) -> Reply {
+    if vault_json::is_wanted(request) {
+        return vault_json::scrape(sources);
+    }
     let mut text = String::new();
     let counted = &sources.base.metrics.registry;
     let encoded = [counted, &state::measure(sources), &process::measure()]

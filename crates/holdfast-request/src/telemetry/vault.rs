@@ -2,7 +2,7 @@
 
 use super::Sources;
 use crate::base::Base;
-use crate::base::vault_metrics::VaultMetrics;
+use crate::base::vault_metrics::{Summary, VaultMetrics, WINDOW};
 use crate::cluster::members::show_state;
 use holdfast_access::TokenRecord;
 use holdfast_barrier::{Name, ScanGuard, Stored, Txn};
@@ -25,11 +25,12 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// The values of `creation_ttl`, and their upper bounds in minutes.
 const TTL_LABELS: [&str; 9] = ["1m", "10m", "20m", "1h", "2h", "1d", "2d", "7d", "30d"];
 const TTL_MINUTES: [u64; 9] = [1, 10, 20, 60, 120, 1440, 2880, 10_080, 43_200];
-const LEASES: &str = "expire_num_leases";
-const IRREVOCABLE: &str = "expire_num_irrevocable_leases";
+const LEASES: &str = "expire.num_leases";
+const IRREVOCABLE: &str = "expire.num_irrevocable_leases";
 
-/// Values by the metric's name and labels.
-type Gauges = BTreeMap<(&'static str, String), u64>;
+type Labels = BTreeMap<&'static str, String>;
+/// Values by the metric's name and labels. Names have dots, which are underscores for Prometheus.
+type Gauges = BTreeMap<(&'static str, Labels), u64>;
 
 /// The leader's numbers of tokens and leases.
 #[derive(Default)]
@@ -47,10 +48,18 @@ pub(super) fn append(text: &mut String, sources: &Sources<'_>, own: &VaultMetric
     }
     let mut previous = "";
     for ((name, labels), value) in gauges(sources) {
-        if std::mem::replace(&mut previous, name) != name {
+        let is_first = std::mem::replace(&mut previous, name) != name;
+        let name = name.replace('.', "_");
+        if is_first {
             writeln!(text, "# TYPE vault_{name} gauge")?;
         }
-        writeln!(text, "vault_{name}{labels} {value}")?;
+        let labels = labels
+            .iter()
+            .map(|(name, value)| format!("{name}={}", json!(value)));
+        match labels.collect::<Vec<_>>().join(",").as_str() {
+            "" => writeln!(text, "vault_{name} {value}")?,
+            labels => writeln!(text, "vault_{name}{{{labels}}} {value}")?,
+        }
     }
     let (hits, misses) = sources.base.barrier.cache_counts();
     let failures = [&own.audit_requests, &own.audit_responses].map(|it| it.lock().failures);
@@ -62,14 +71,8 @@ pub(super) fn append(text: &mut String, sources: &Sources<'_>, own: &VaultMetric
     ] {
         writeln!(text, "# TYPE vault_{name} counter\nvault_{name} {value}")?;
     }
-    for (name, summary) in [
-        ("audit_log_request", &own.audit_requests),
-        ("audit_log_response", &own.audit_responses),
-        ("core_handle_login_request", &own.logins),
-        ("core_handle_request", &own.requests),
-        ("core_leadership_lost", &own.leadership_lost),
-    ] {
-        let summary = summary.lock().clone();
+    for (name, summary) in summaries(own) {
+        let (name, summary) = (name.replace('.', "_"), summary.lock().clone());
         let ms = |time: Duration| time.as_secs_f64() * 1000.0;
         writeln!(text, "# TYPE vault_{name} summary")?;
         for (quantile, percent) in [("0.5", 50), ("0.9", 90), ("0.99", 99)] {
@@ -82,50 +85,69 @@ pub(super) fn append(text: &mut String, sources: &Sources<'_>, own: &VaultMetric
     Ok(())
 }
 
-fn cluster_label(base: &Base) -> String {
-    // It is empty on a node that was just sealed, as in Vault.
-    let name = base.begin_local().and_then(|txn| Ok(txn.display_name()?));
-    format!("cluster={}", json!(name.unwrap_or_default()))
+pub(super) const fn summaries(own: &VaultMetrics) -> [(&'static str, &Mutex<Summary>); 5] {
+    [
+        ("audit.log_request", &own.audit_requests),
+        ("audit.log_response", &own.audit_responses),
+        ("core.handle_login_request", &own.logins),
+        ("core.handle_request", &own.requests),
+        ("core.leadership_lost", &own.leadership_lost),
+    ]
 }
 
-fn gauges(sources: &Sources<'_>) -> Gauges {
+fn cluster_label(base: &Base) -> Labels {
+    // It is empty on a node that was just sealed, as in Vault.
+    let name = base.begin_local().and_then(|txn| Ok(txn.display_name()?));
+    Labels::from([("cluster", name.unwrap_or_default())])
+}
+
+fn with(labels: &Labels, name: &'static str, value: &(impl ToString + ?Sized)) -> Labels {
+    let mut labels = labels.clone();
+    labels.insert(name, value.to_string());
+    labels
+}
+
+pub(super) fn gauges(sources: &Sources<'_>) -> Gauges {
     let counts = sources.base.barrier.memory::<Mutex<LeaderCounts>>();
     let (base, mut all) = (sources.base, counts.lock().gauges.clone());
-    let mut set = |name, labels: &str, value: u64| all.insert((name, labels.to_owned()), value);
-    let (status, label) = (base.barrier.replica().status(), cluster_label(base));
-    let (cluster, leads) = (format!("{{{label}}}"), status.role == Role::Leader);
-    let peer = format!("{{{label},peer_id=\"{}\"}}", status.node);
+    let mut set = |name, labels: &Labels, value: u64| all.insert((name, labels.clone()), value);
+    let (status, cluster) = (base.barrier.replica().status(), cluster_label(base));
+    let (none, leads) = (Labels::new(), status.role == Role::Leader);
+    let peer = with(&cluster, "peer_id", &status.node);
     let running = base.metrics.load.requests.get().unsigned_abs();
     let pending = status.committed.saturating_sub(status.applied);
-    set("core_active", &cluster, leads.into());
-    set("core_in_flight_requests", &cluster, running);
+    set("core.active", &cluster, leads.into());
+    set("core.in_flight_requests", &cluster, running);
     set(
-        "core_unsealed",
+        "core.unsealed",
         &cluster,
         (!base.barrier.is_sealed()).into(),
     );
-    set("raft_storage_stats_applied_index", &peer, status.applied);
-    set("raft_storage_stats_commit_index", &peer, status.committed);
-    set("raft_storage_stats_fsm_pending", &peer, pending);
-    set("raft_storage_stats_term", &peer, status.term);
+    set("raft_storage.stats.applied_index", &peer, status.applied);
+    set("raft_storage.stats.commit_index", &peer, status.committed);
+    set("raft_storage.stats.fsm_pending", &peer, pending);
+    set("raft_storage.stats.term", &peer, status.term);
     // A sealed node serves no metrics, so the others report it.
     for sealed in status
         .members
         .iter()
         .filter(|it| it.sealed == Some(true) && it.id != status.node)
     {
-        let labels = format!("{{{label},peer_id=\"{}\"}}", sealed.id);
-        set("core_unsealed", &labels, 0);
+        set("core.unsealed", &with(&cluster, "peer_id", &sealed.id), 0);
     }
     if leads && let Ok(state) = show_state(&base.barrier, sources.observed) {
         let state = json!(state.data);
         let tolerance = state["failure_tolerance"].as_u64().unwrap_or(0);
-        set("raft_peers", "", status.members.len() as u64);
-        set("autopilot_failure_tolerance", "", tolerance);
-        set("autopilot_healthy", "", (state["healthy"] == true).into());
+        set("raft.peers", &none, status.members.len() as u64);
+        set("autopilot.failure_tolerance", &none, tolerance);
+        set(
+            "autopilot.healthy",
+            &none,
+            (state["healthy"] == true).into(),
+        );
         for (id, server) in state["servers"].as_object().into_iter().flatten() {
-            let (labels, is_healthy) = (format!("{{node_id=\"{id}\"}}"), server["healthy"] == true);
-            set("autopilot_node_healthy", &labels, is_healthy.into());
+            let (labels, is_healthy) = (with(&none, "node_id", id), server["healthy"] == true);
+            set("autopilot.node.healthy", &labels, is_healthy.into());
         }
     }
     all
@@ -138,6 +160,11 @@ pub(crate) async fn run_counts(base: &Base, leads: &(impl Fn() -> bool + Sync)) 
     };
     let mut leading = None;
     loop {
+        {
+            let mut cache = own.cache_counts.lock();
+            cache.retain(|(at, _)| at.elapsed() < WINDOW);
+            cache.push_back((Instant::now(), base.barrier.cache_counts()));
+        }
         let counts = base.barrier.memory::<Mutex<LeaderCounts>>();
         if leads() && !base.barrier.is_sealed() {
             leading.get_or_insert_with(Instant::now);
@@ -157,28 +184,31 @@ pub(crate) async fn run_counts(base: &Base, leads: &(impl Fn() -> bool + Sync)) 
 }
 
 async fn count(base: &Base) -> Result<Gauges, Refusal> {
-    let mut all = Gauges::from([LEASES, IRREVOCABLE].map(|name| ((name, String::new()), 0)));
+    let mut all = Gauges::from([LEASES, IRREVOCABLE].map(|name| ((name, Labels::new()), 0)));
     let mut add = |name, labels, is: bool| *all.entry((name, labels)).or_default() += u64::from(is);
     let cluster = cluster_label(base);
     let add_token = |txn: &mut Txn, token: TokenRecord| {
         // Stored records without an accessor are only the parents of tokens.
         if let Some(home) = namespaces::by_id(txn, token.namespace)?.filter(|_| !token.is_batch()) {
-            let home = json!(home.path.strip_suffix('/').unwrap_or("root"));
+            let home = home.path.strip_suffix('/').unwrap_or("root");
             let fits = |bound: &u64| (1..=bound * 60).contains(&token.ttl_s);
             let ttl = (TTL_MINUTES.iter().position(fits)).map_or("+Inf", |at| TTL_LABELS[at]);
-            let by_ttl = format!("{{{cluster},creation_ttl=\"{ttl}\",namespace={home}}}");
-            let by_namespace = format!("{{{cluster},namespace={home}}}");
-            add("token_count", by_namespace, true);
-            add("token_count_by_ttl", by_ttl, true);
-            add(LEASES, String::new(), token.ttl_s > 0);
+            let by_namespace = with(&cluster, "namespace", home);
+            add(
+                "token.count.by_ttl",
+                with(&by_namespace, "creation_ttl", ttl),
+                true,
+            );
+            add("token.count", by_namespace, true);
+            add(LEASES, Labels::new(), token.ttl_s > 0);
         }
         Ok(())
     };
     visit_all(base, NamespaceId::ROOT, Class::Token, add_token).await?;
     for namespace in base.all_namespaces()? {
         visit_all(base, namespace, Class::Lease, |_, lease: Lease| {
-            add(LEASES, String::new(), true);
-            add(IRREVOCABLE, String::new(), lease.due_ms.is_none());
+            add(LEASES, Labels::new(), true);
+            add(IRREVOCABLE, Labels::new(), lease.due_ms.is_none());
             Ok(())
         })
         .await?;

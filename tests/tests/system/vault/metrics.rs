@@ -35,6 +35,20 @@ async fn vault_metrics_have_vaults_shape_and_report_a_sealed_node() {
     let has_vaults_shape =
         || async { shapes(&scrape(&cluster).await) == shapes(include_str!("metrics.txt")) };
     eventually("the metrics of metrics.txt, and no other", has_vaults_shape).await;
+    let leader = cluster.root(cluster.leader().await);
+    let telegraf = leader.with_header("accept", "application/json");
+    let json = telegraf.get("sys/metrics").await.expect(200).body;
+    assert!(json["Timestamp"].as_str().unwrap().ends_with(" +0000 UTC"));
+    for (kind, name, field) in [
+        ("Gauges", "vault.core.unsealed", "Value"),
+        ("Samples", "vault.core.handle_request", "Count"),
+    ] {
+        let mut all = json[kind].as_array().unwrap().iter();
+        let found = all.find(|one| one["Name"] == name).expect(name);
+        assert!(found[field].as_u64() > Some(0) && found["Labels"].is_object());
+    }
+    let text = telegraf.get("sys/metrics?format=prometheus").await.text;
+    assert!(text.contains("\nvault_core_unsealed{"));
     let follower = cluster.followers().await[0];
     cluster.node(follower).kill();
     cluster.node(follower).start();
