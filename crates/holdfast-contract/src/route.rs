@@ -74,6 +74,9 @@ pub struct Route {
     /// Errors that mean "ask again". Callers without permissions in the namespace get them too,
     /// instead of "permission denied".
     pub pending_errors: &'static [&'static str],
+    /// Whether a second run of a request does no harm, so that a retry with an `Idempotency-Key` runs again and gets a
+    /// response of its own. Reads and logins need not declare it.
+    pub is_repeatable: bool,
 }
 
 impl Route {
@@ -97,6 +100,7 @@ impl Route {
             methods,
             ignores_namespace: false,
             pending_errors: &[],
+            is_repeatable: false,
         }
     }
 
@@ -167,6 +171,13 @@ impl Route {
     #[must_use]
     pub const fn pending_errors(mut self, errors: &'static [&'static str]) -> Self {
         self.pending_errors = errors;
+        self
+    }
+
+    /// Sets [`Self::is_repeatable`]: for renewals, revocations, and credentials that expire if nobody receives them.
+    #[must_use]
+    pub const fn repeatable(mut self) -> Self {
+        self.is_repeatable = true;
         self
     }
 

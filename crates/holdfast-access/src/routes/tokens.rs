@@ -65,19 +65,22 @@ static TOKEN_ROUTES: &[Route] = &[
         "Renews a token.",
         &[TOKEN, INCREMENT],
         &[SysMethod::write(token_renew::by_token)],
-    ),
+    )
+    .repeatable(),
     Route::new(
         "renew-self",
         "Renews the calling token.",
         &[OWN_TOKEN, INCREMENT],
         &[SysMethod::write(token_renew::calling_token)],
-    ),
+    )
+    .repeatable(),
     Route::new(
         "renew-accessor",
         "Renews the token with the given accessor.",
         &[ACCESSOR, INCREMENT],
         &[SysMethod::write(token_renew::by_accessor)],
-    ),
+    )
+    .repeatable(),
     Route::new(
         "revoke",
         "Revokes a token and its children.",

@@ -109,13 +109,13 @@ static ROUTES: &[Route] = &[
         "Generates an IAM user or STS credentials.",
         &REQUEST,
         &CREDENTIALS,
-    ),
+    ).repeatable(),
     Route::new(
         "sts/{name}",
         "Generates credentials like `creds`; deprecated `policy` roles return a federation token.",
         &REQUEST,
         &CREDENTIALS,
-    ),
+    ).repeatable(),
     named::list::<StaticRole>("static-roles", "Lists the static roles."),
     named::route::<StaticRole>(
         "static-roles/{name}",

@@ -57,5 +57,6 @@ static ROUTES: &[Route] = &[
         "Generates dynamic credentials.",
         &[ROLE],
         &[Method::generate(secret::credentials)],
-    ),
+    )
+    .repeatable(),
 ];

@@ -104,7 +104,7 @@ static ROUTES: &[Route] = &[
         "Generates dynamic credentials.",
         &[ROLE],
         &[Method::generate(role::credentials)],
-    ),
+    ).repeatable(),
     named::list::<StaticRole>("static-roles", "Lists the static roles."),
     named::route::<StaticRole>(
         "static-roles/{name}",

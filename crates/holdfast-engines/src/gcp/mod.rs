@@ -71,7 +71,7 @@ const fn issue(handler: Handler) -> [Method; 2] {
 const fn token(pattern: &'static str) -> Route {
     let methods = const { &issue(account::token) };
     let summary = "Gets an access token of the account. It cannot be revoked.";
-    Route::new(pattern, summary, &[NAME], methods)
+    Route::new(pattern, summary, &[NAME], methods).repeatable()
 }
 
 static ROUTES: &[Route] = &[
@@ -106,7 +106,7 @@ static ROUTES: &[Route] = &[
         "Generates a service account key with a lease. The organization must allow key uploads.",
         &key::FIELDS,
         &issue(key::credentials),
-    ),
+    ).repeatable(),
     Route::new(
         "static-account/{name}/rotate-key",
         "Deletes the key of an account that was migrated from Vault, if the mount can impersonate the account. Other accounts have no such key.",
@@ -164,14 +164,14 @@ static ROUTES: &[Route] = &[
         "Gets an access token of the account. It cannot be revoked.",
         &[roleset::NAME],
         &issue(roleset::token),
-    )
+    ).repeatable()
     .vault_requires_create(roleset::is_stored),
     Route::new(
         "roleset/{name}/key",
         "Generates a service account key with a lease. The organization must allow key uploads.",
         &key::FIELDS,
         &issue(roleset::credentials),
-    )
+    ).repeatable()
     .vault_requires_create(roleset::is_stored),
     Route::new("token/{name}", "Deprecated: the same as `roleset/{name}/token`.", &[roleset::NAME], &issue(roleset::token))
     .vault_requires_create(roleset::is_stored),

@@ -40,7 +40,7 @@ pub(super) static ROUTES: &[Route] = &[Route::new(
         list("audiences", "Token audiences; the role's by default."),
     ],
     &[Method::write(credentials)],
-)];
+).repeatable()];
 
 pub(super) static LEASES: LeaseHandlers = LeaseHandlers {
     create: Some(create),

@@ -63,7 +63,8 @@ pub(super) static ROUTES: &[Route] = &[
         "Generates dynamic credentials.",
         &[ROLE],
         &[Method::generate(role::credentials)],
-    ),
+    )
+    .repeatable(),
     nested::<StaticRole>(
         "static-role/{name*}",
         "A static role: an existing account whose password is rotated on a schedule, and by default on creation.",

@@ -127,49 +127,49 @@ pub(super) static ROUTES: &[Route] = &[
         "Issues a certificate with a new private key.",
         joined![[ISSUER_OF_ROLE], ISSUE_FIELDS],
         &[Method::write(issue)],
-    ),
+    ).repeatable(),
     Route::new(
         "issuer/{issuer_ref}/issue/{name}",
         "Issues a certificate and a new private key with a chosen issuer.",
         joined![[ISSUER], ISSUE_FIELDS],
         &[Method::write(issue)],
-    ),
+    ).repeatable(),
     Route::new(
         "sign/{name}",
         "Signs a CSR.",
         joined![[ISSUER_OF_ROLE], SIGN_FIELDS],
         &[Method::write(sign)],
-    ),
+    ).repeatable(),
     Route::new(
         "issuer/{issuer_ref}/sign/{name}",
         "Signs a CSR with a chosen issuer.",
         joined![[ISSUER], SIGN_FIELDS],
         &[Method::write(sign)],
-    ),
+    ).repeatable(),
     Route::new(
         "sign-verbatim",
         "Signs a CSR verbatim, except for CA certificates.",
         joined![[ISSUER_CHOICE], VERBATIM_FIELDS],
         &[Method::write(sign_verbatim)],
-    ),
+    ).repeatable(),
     Route::new(
         "sign-verbatim/{name}",
         "Signs a CSR verbatim, with the TTLs and storage settings of a role.",
         joined![[ISSUER_OF_ROLE], VERBATIM_FIELDS],
         &[Method::write(sign_verbatim)],
-    ),
+    ).repeatable(),
     Route::new(
         "issuer/{issuer_ref}/sign-verbatim",
         "Signs a CSR verbatim with a chosen issuer.",
         joined![[ISSUER], VERBATIM_FIELDS],
         &[Method::write(sign_verbatim)],
-    ),
+    ).repeatable(),
     Route::new(
         "issuer/{issuer_ref}/sign-verbatim/{name}",
         "Signs a CSR verbatim with a chosen issuer, and with the TTLs and storage settings of a role.",
         joined![[ISSUER], VERBATIM_FIELDS],
         &[Method::write(sign_verbatim)],
-    ),
+    ).repeatable(),
 ];
 
 /// What the lease of a certificate contains.

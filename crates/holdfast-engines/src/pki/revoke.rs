@@ -34,7 +34,8 @@ pub(super) static ROUTES: &[Route] = &[
         "Revokes a certificate.",
         &[SERIAL, CERTIFICATE],
         &[Method::write(revoke)],
-    ),
+    )
+    .repeatable(),
     Route::new(
         "revoke-with-key",
         "Revokes a certificate for a caller that has its private key.",
@@ -44,7 +45,8 @@ pub(super) static ROUTES: &[Route] = &[
             secret("private_key", "The private key in PEM.").required(),
         ],
         &[Method::write(revoke_with_key)],
-    ),
+    )
+    .repeatable(),
     Route::new(
         "certs/revoked",
         "Lists the serial numbers of revoked certificates.",

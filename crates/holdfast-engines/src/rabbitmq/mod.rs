@@ -91,5 +91,5 @@ static ROUTES: &[Route] = &[
         "Generates dynamic credentials.",
         &[ROLE],
         &[Method::generate(role::credentials)],
-    ),
+    ).repeatable(),
 ];

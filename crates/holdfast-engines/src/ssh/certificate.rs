@@ -69,13 +69,15 @@ pub(super) static ROUTES: &[Route] = &[
         "Signs an SSH public key.",
         &SIGN,
         &[Method::write(sign)],
-    ),
+    )
+    .repeatable(),
     Route::new(
         "issue/{name}",
         "Generates an SSH key pair and signs it.",
         &ISSUE,
         &[Method::write(issue)],
-    ),
+    )
+    .repeatable(),
 ];
 
 fn sign(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

@@ -37,7 +37,8 @@ pub(super) static ROUTES: &[Route] = &[
             ),
         ],
         &[Method::write(create)],
-    ),
+    )
+    .repeatable(),
     Route::new(
         "verify",
         "Checks a one-time password. It is then no longer valid.",

@@ -234,13 +234,15 @@ pub(super) static ROUTES: &[Route] = &[
         "Signs data.",
         joined![SIGNATURE_FIELDS, [KEY_VERSION]],
         SIGN,
-    ),
+    )
+    .repeatable(),
     Route::new(
         "sign/{name}/{urlalgorithm}",
         "Signs data with a hash function.",
         joined![SIGNATURE_FIELDS, [HASH_IN_PATH, KEY_VERSION]],
         SIGN,
-    ),
+    )
+    .repeatable(),
     Route::new(
         "verify/{name}",
         "Verifies a signature or HMAC.",

@@ -15,14 +15,15 @@
 //! - A final answer without a write first uses up the key with a transaction that is late.
 //!   Otherwise an unanswered attempt could still commit after that answer.
 //! - Of a request with several transactions, only the first has the id.
+//! - Key and deadline are checked before a handler changes another system. Once it has, the deadline
+//!   no longer applies: "nothing was written" would be false.
+//! - A route that declares itself repeatable ignores the key, but not the deadline.
 
 use crate::base::index;
 use crate::base::request::Request;
 use crate::seal::keyring;
 use holdfast_barrier::{Barrier, CommitError, HmacPurpose, Txn};
-use holdfast_contract::{
-    Class, Events, InlineAuth, Kind, MountChange, Refusal, Reply, Route, mounts,
-};
+use holdfast_contract::{Class, Events, InlineAuth, Kind, MountChange, Refusal, Reply, mounts};
 use holdfast_machine::{AttemptMark, FormatGate, Outcome, ResponseShape};
 use holdfast_types::TxnId;
 use holdfast_types::limits::DEDUPE_ENTRIES;
@@ -85,6 +86,8 @@ pub(crate) enum Sequel {
     MoreWork,
     /// Work that no commit precedes, such as a node action.
     Action,
+    /// A change in another system, after which the request is evaluated again.
+    ExternalChange,
 }
 
 /// An evaluation of a request that has an `Idempotency-Key`.
@@ -94,12 +97,18 @@ pub(crate) struct KeyedEvaluation<'a> {
     pub(crate) is_authenticated: bool,
     pub(crate) result: Result<&'a Reply, &'a Refusal>,
     pub(crate) sequel: Sequel,
+    /// Whether a second run does no harm.
+    pub(crate) is_repeatable: bool,
+    /// Whether the request has changed another system.
+    pub(crate) has_changed: bool,
 }
 
 /// What an `Idempotency-Key` requires of a commit.
 pub(crate) enum KeyedCommit {
     /// No earlier attempt took effect, but a concurrent one may.
     Write(Idempotent),
+    /// The transaction has only the deadline.
+    InTime,
     /// The result is final only when a late transaction has this id.
     UseUp(TxnId),
 }
@@ -142,15 +151,55 @@ pub(crate) fn check_deadline(request: &Request) -> Result<(), Refusal> {
     }
 }
 
-/// Whether a route issues credentials that expire, so that a second one does no harm.
-pub(crate) fn issues_credentials(route: &Route) -> bool {
-    let mut segments = route.pattern.rsplit('/');
-    segments.next() == Some("{name}")
-        && matches!(segments.next(), Some("creds" | "sts" | "issue" | "sign"))
+/// Says nothing about earlier attempts. Clients recognize the words, as those of [`used_up`].
+fn too_late() -> Refusal {
+    let text = "this attempt did nothing, because the Idempotency-Key is used up or past its deadline; try again with a new one";
+    Refusal::Unavailable(text.to_owned())
+}
+
+fn invalid_deadline(what: &str) -> Refusal {
+    Refusal::Invalid(format!("header X-Holdfast-Deadline: {what}"))
+}
+
+/// `has_marks`: the data format lets a transaction have a deadline.
+fn parse_deadline(request: &Request, has_marks: bool) -> Result<Option<u64>, Refusal> {
+    let Some(value) = request.client.headers.get(DEADLINE_HEADER) else {
+        return Ok(None);
+    };
+    let deadline_ms = value.to_str().ok().and_then(|text| text.parse().ok());
+    let what = "must be `cluster_time_ms` of sys/leader plus a number of milliseconds";
+    let deadline_ms = deadline_ms.filter(|_| has_marks);
+    deadline_ms.map(Some).ok_or_else(|| invalid_deadline(what))
+}
+
+/// No commit enforces the deadline of an action. Clients that state their attempt send one with every write, because
+/// they do not know the route, so theirs only keeps the action from beginning late.
+fn refuse_unenforced_deadline(request: &Request) -> Result<(), Refusal> {
+    let has_deadline = request.client.headers.contains_key(DEADLINE_HEADER);
+    match has_deadline && Attempt::of(request)? == Attempt::Unstated {
+        true => Err(invalid_deadline(
+            "cannot be enforced, because this request is not a transaction; omit it",
+        )),
+        false => Ok(()),
+    }
+}
+
+/// Checks the headers of a node action. It may run on a sealed node, so this needs no transaction.
+pub(crate) fn check_action(barrier: &Barrier, request: &Request) -> Result<(), Refusal> {
+    refuse_repetition(request)?;
+    refuse_unenforced_deadline(request)?;
+    let has_passed = |deadline_ms: u64| {
+        let view = barrier.replica().view();
+        view.is_ok_and(|view| view.position().time_ms >= deadline_ms)
+    };
+    match parse_deadline(request, true)?.is_some_and(has_passed) {
+        true => Err(too_late()),
+        false => Ok(()),
+    }
 }
 
 /// Refuses the repetition of a request of which the cluster cannot tell whether it was carried out.
-pub(crate) fn refuse_repetition(request: &Request) -> Result<(), Refusal> {
+fn refuse_repetition(request: &Request) -> Result<(), Refusal> {
     match has_key(request) && Attempt::of(request)? == Attempt::Repeated {
         true => Err(unknown_for_good(
             "the request has no valid token or is not a transaction",
@@ -291,18 +340,22 @@ impl KeyedEvaluation<'_> {
             .filter(|_| self.is_authenticated && self.request.client.wrap_ttl.is_none())
     }
 
+    fn deadline_ms(&self, txn: &Txn) -> Result<Option<u64>, Refusal> {
+        let has_marks = txn.supports(FormatGate::ATTEMPT_MARKS)?;
+        Ok(parse_deadline(self.request, has_marks)?.filter(|_| !self.has_changed))
+    }
+
+    fn is_late(&self, txn: &Txn) -> Result<bool, Refusal> {
+        Ok(self.deadline_ms(txn)?.is_some_and(|at| txn.has_passed(at)))
+    }
+
+    fn writes(&self, txn: &Txn) -> bool {
+        self.result.is_ok() && (txn.has_writes() || self.sequel == Sequel::ExternalChange)
+    }
+
     fn mark(&self, txn: &Txn) -> Result<Option<AttemptMark>, Refusal> {
         let has_marks = txn.supports(FormatGate::ATTEMPT_MARKS)?;
-        let deadline_ms = match self.request.client.headers.get(DEADLINE_HEADER) {
-            None => Some(u64::MAX),
-            Some(value) => value
-                .to_str()
-                .ok()
-                .and_then(|text| text.parse().ok())
-                .filter(|_| has_marks),
-        };
-        let text = "header X-Holdfast-Deadline: must be `cluster_time_ms` of sys/leader plus a number of milliseconds";
-        let deadline_ms = deadline_ms.ok_or_else(|| Refusal::Invalid(text.to_owned()))?;
+        let deadline_ms = self.deadline_ms(txn)?.unwrap_or(u64::MAX);
         let response = match self.result {
             _ if self.sequel != Sequel::Response => ResponseShape::Unfinished,
             Ok(Reply {
@@ -327,8 +380,41 @@ impl KeyedEvaluation<'_> {
 
     /// Gives the transaction its ID, or discards its writes if it must not take effect.
     pub(crate) fn prepare(&self, barrier: &Barrier, txn: &mut Txn) -> Result<Prepared, Refusal> {
+        if !self.is_repeatable {
+            match self.apply_key(barrier, txn)? {
+                Prepared::No => {}
+                prepared => return Ok(prepared),
+            }
+        }
+        self.apply_deadline(txn)
+    }
+
+    /// Enforces the deadline of a request whose transaction does not get its ID from the key.
+    fn apply_deadline(&self, txn: &mut Txn) -> Result<Prepared, Refusal> {
+        let has_effect = self.writes(txn) || self.sequel != Sequel::Response;
+        if !has_effect || self.deadline_ms(txn)?.is_none() {
+            return Ok(Prepared::No);
+        }
+        if self.sequel == Sequel::Action {
+            refuse_unenforced_deadline(self.request)?;
+        }
+        if self.is_late(txn)? {
+            txn.discard_writes();
+            return Err(too_late());
+        }
+        if !txn.has_writes() || self.sequel == Sequel::ExternalChange {
+            return Ok(Prepared::No);
+        }
+        let mut random = [0; 8];
+        txn.fill_random(&mut random);
+        let (id, mark) = (TxnId::new(txn.index(), random), self.mark(txn)?);
+        txn.identify(id, mark);
+        Ok(Prepared::Commit(KeyedCommit::InTime))
+    }
+
+    fn apply_key(&self, barrier: &Barrier, txn: &mut Txn) -> Result<Prepared, Refusal> {
         let (request, attempt) = (self.request, Attempt::of(self.request)?);
-        let writes = self.result.is_ok() && txn.has_writes();
+        let writes = self.writes(txn);
         let needs_nothing = match self.result {
             // It only waits for approval. A wrapping token that nobody has received expires.
             Ok(reply) if reply.wrap.is_some() && request.client.wrap_ttl.is_none() => true,
@@ -364,6 +450,12 @@ impl KeyedEvaluation<'_> {
             Earlier::UsedUp if writes => {
                 txn.discard_writes();
                 Err(used_up())
+            }
+            Earlier::NotApplied { next } if self.sequel == Sequel::ExternalChange => {
+                Ok(match self.is_late(txn)? {
+                    true => Prepared::Commit(KeyedCommit::UseUp(next)),
+                    false => Prepared::No,
+                })
             }
             Earlier::NotApplied { next } if writes => {
                 txn.identify(next, write.mark);

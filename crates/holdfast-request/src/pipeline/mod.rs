@@ -5,7 +5,7 @@
 //!                          ↑ │
 //!                          └─┘ Retry: needs fresher state, needs a lookup, or waits for contended keys
 //!
-//! step   begin → evaluate → before_commit → audit the request → (after_refusal) → commit
+//! step   begin → evaluate → before_lookup or before_commit → audit the request → (after_refusal) → commit
 //!                └ route → authenticate → authorize → after_authorization → handler → after_handler
 //! ```
 //!
@@ -44,15 +44,21 @@ use evaluate::{Evaluated, Evaluation, Next, Seen, Stop, first_freshness};
 use freshness::{lookup_needs_linearizable, may_send};
 use holdfast_audit::Settings;
 use holdfast_barrier::{Contended, Freshness, Txn, Unseal};
-use holdfast_contract::{Incoming, Kind, MountEntry, NodeAction, Refusal, Reply, is_revocation};
+use holdfast_contract::{
+    Incoming, Kind, MountEntry, NodeAction, Refusal, Reply, Work, is_revocation,
+};
 use holdfast_machine::{AttemptMark, Priority};
 use holdfast_types::{NamespaceId, TxnId, hyphenated};
 use std::sync::Arc;
-use steps::{Disclosed, KeyedCommit, RateState, Then, Totals};
+use std::time::Duration;
+use steps::{Disclosed, Effects, KeyedCommit, RateState, Stopped, Then, Totals};
 use tokio::sync::OwnedRwLockReadGuard;
 use tokio::time::Instant;
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span};
+
+/// Maximum time that a request for a node's own state, such as its metrics, waits for a leader before it uses the local state.
+const LEADERLESS_WAIT: Duration = Duration::from_secs(1);
 
 /// The response to a request, before it is serialized.
 pub struct Answer {
@@ -90,8 +96,7 @@ struct State {
     /// The kind of the request's mount.
     kind: Option<&'static Kind>,
     is_login: bool,
-    /// Whether a transaction with its `Idempotency-Key` has taken effect.
-    has_keyed_commit: bool,
+    effects: Effects,
     /// The maximum age of the state in milliseconds when the transaction began, and that time.
     age: Option<(u64, Instant)>,
     // These four are the members of `Answer`.
@@ -184,7 +189,7 @@ impl Core {
             may_use_lease: false,
             kind: None,
             is_login: false,
-            has_keyed_commit: false,
+            effects: Effects::default(),
             age: None,
             mount_type: "",
             index: None,
@@ -231,7 +236,7 @@ impl Core {
         steps::before_routing(self, request, &mut state.rate)?;
         let node_route = NodeRoute::of(request);
         if node_route.as_ref().is_some_and(NodeRoute::may_write) {
-            steps::refuse_repetition(request)?;
+            steps::check_action(self.barrier(), request)?;
         }
         if let Some(route) = &node_route
             && let Some(reply) = Box::pin(self.act_without_token(request, route, state)).await?
@@ -263,9 +268,7 @@ impl Core {
             let evaluated = loop {
                 match self.step(request, state).await? {
                     Outcome::Committed(evaluated) => break evaluated,
-                    Outcome::Retry(why) => {
-                        Box::pin(self.prepare(why, request, &mut state.attempts)).await?
-                    }
+                    Outcome::Retry(why) => Box::pin(self.prepare(why, request, state)).await?,
                 }
             };
             state.mount_type = evaluated.mount_type;
@@ -299,37 +302,40 @@ impl Core {
                     drop(lookups.take_waiting());
                     return retry(Retry::Stale(Freshness::Linearizable));
                 }
-                self.audit_request(&mut state.trail, &mut txn, &seen, Recorded::First(None))
-                    .await?;
-                return retry(Retry::Lookup(seen.namespace.id, seen.mount));
+                let work = lookups.work();
+                let Some(stopped) =
+                    steps::before_lookup(self, &mut txn, &seen, work, state.effects)
+                else {
+                    self.audit_request(&mut state.trail, &mut txn, &seen, Recorded::First(None))
+                        .await?;
+                    return retry(Retry::Lookup(seen.namespace.id, seen.mount));
+                };
+                drop(lookups.take_waiting());
+                match stopped {
+                    Stopped::Result(result) => result,
+                    Stopped::UseUp(id) => {
+                        return Box::pin(self.use_up(txn, id, &mut state.attempts)).await;
+                    }
+                }
             }
             Err(Stop::Refused(refusal)) => Err(refusal),
         };
-        let keyed =
-            steps::before_commit(self, &mut txn, &seen, &mut result, state.has_keyed_commit);
+        let keyed = steps::before_commit(self, &mut txn, &seen, &mut result, state.effects);
         if has_leader && !may_send(&self.base.metrics, &result, &mut txn, &seen)? {
             return retry(Retry::Stale(Freshness::Linearizable));
         }
+        let is_keyed = keyed.is_some();
         let idempotent = match keyed {
             Some(KeyedCommit::UseUp(id)) => {
                 return Box::pin(self.use_up(txn, id, &mut state.attempts)).await;
             }
             Some(KeyedCommit::Write(write)) => Some(write),
-            None => None,
+            Some(KeyedCommit::InTime) | None => None,
         };
         state.is_local = txn.is_leased();
-        let recorded = match &result {
-            Ok(done) if done.only_responds() && !txn.has_writes() => Recorded::WithResponse,
-            result => Recorded::First(result.as_ref().err()),
-        };
-        self.audit_request(&mut state.trail, &mut txn, &seen, recorded)
-            .await?;
-        if let Err(refusal) = &mut result {
-            steps::after_refusal(&mut txn, &seen, refusal)?;
-            // Counting a failed login can be the first write.
-            if txn.writes_on_stale_scan() {
-                return retry(Retry::Stale(Freshness::Linearizable));
-            }
+        let audited = self.audit_result(&mut txn, &seen, &mut result, &mut state.trail);
+        if !audited.await? {
+            return retry(Retry::Stale(Freshness::Linearizable));
         }
         let index = match self.base.commit(txn, &state.attempts).await? {
             Ok(committed) => committed.index,
@@ -344,13 +350,34 @@ impl Core {
         let acts = |done: &Evaluated| matches!(done.next, Next::Act(..));
         state.index = (!result.as_ref().is_ok_and(acts)).then_some(index);
         let mut evaluated = result?;
-        if let Some(idempotent) = idempotent {
-            state.has_keyed_commit = true;
-            if let Some(reply) = idempotent.response(self.barrier(), index)? {
-                evaluated = seen.result(reply);
-            }
+        state.effects.has_committed |= is_keyed;
+        if let Some(idempotent) = idempotent
+            && let Some(reply) = idempotent.response(self.barrier(), index)?
+        {
+            evaluated = seen.result(reply);
         }
         Ok(Outcome::Committed(evaluated))
+    }
+
+    /// Audits the request, and records a refusal. Returns false if that needs linearizable state.
+    async fn audit_result(
+        &self,
+        txn: &mut Txn,
+        seen: &Seen<'_>,
+        result: &mut Result<Evaluated, Refusal>,
+        trail: &mut Trail,
+    ) -> Result<bool, Refusal> {
+        let recorded = match &*result {
+            Ok(done) if done.only_responds() && !txn.has_writes() => Recorded::WithResponse,
+            result => Recorded::First(result.as_ref().err()),
+        };
+        self.audit_request(trail, txn, seen, recorded).await?;
+        let Err(refusal) = result else {
+            return Ok(true);
+        };
+        steps::after_refusal(txn, seen, refusal)?;
+        // Counting a failed login can be the first write.
+        Ok(!txn.writes_on_stale_scan())
     }
 
     fn evaluate_once(
@@ -408,7 +435,13 @@ impl Core {
             return Ok((txn, true));
         }
         let left = attempts.left();
-        let (txn, has_leader) = match self.base.begin_attempt(attempts).await {
+        let begun = match state.local_state {
+            LocalState::WithoutLeader => {
+                Box::pin(self.base.begin(attempts.fresh, left.min(LEADERLESS_WAIT))).await
+            }
+            _ => self.base.begin_attempt(attempts).await,
+        };
+        let (txn, has_leader) = match begun {
             Err(Refusal::Unavailable(_)) if state.local_state == LocalState::WithoutLeader => {
                 (self.base.begin(Freshness::Stale, left).await?, false)
             }
@@ -431,14 +464,19 @@ impl Core {
         &self,
         why: Retry,
         request: &Request,
-        attempts: &mut Attempts,
+        state: &mut State,
     ) -> Result<(), Refusal> {
+        let attempts = &mut state.attempts;
         match why {
             Retry::Stale(needed) => attempts.fresh = needed,
             Retry::Lookup(namespace, mount) => {
+                let (work, answers) = (attempts.lookups.work(), attempts.lookups.count());
                 self.base
                     .look_up(attempts, namespace, mount.as_deref(), &request.client)
                     .await?;
+                // Work that has paused before its change has no answer yet.
+                state.effects.has_changed |=
+                    work == Some(Work::Change) && attempts.lookups.count() > answers;
             }
             Retry::Contended(contended) => {
                 self.base

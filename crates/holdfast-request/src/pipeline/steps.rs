@@ -2,7 +2,7 @@
 //! them.
 
 pub(super) use crate::features::anomalies::Access;
-pub(super) use crate::features::idempotency::{KeyedCommit, refuse_repetition};
+pub(super) use crate::features::idempotency::{KeyedCommit, check_action};
 pub(super) use crate::features::leases::find_correctable;
 pub(super) use crate::features::leases::ids::follow_move;
 pub(super) use crate::features::quotas::RateState;
@@ -20,10 +20,10 @@ use holdfast_access::{Acl, ControlGroup, tokens};
 use holdfast_barrier::{Txn, Unseal};
 use holdfast_contract::{
     Call, Effect, FollowUp, Guard, Kind, Matched, Operation, Progress, Refusal, Reply, Route,
-    SecretRead, SysContext, mounts,
+    SecretRead, SysContext, Work, mounts,
 };
 use holdfast_identity::Codes;
-use holdfast_types::{CanonPath, NamespaceId};
+use holdfast_types::{CanonPath, NamespaceId, TxnId};
 use std::collections::BTreeSet;
 
 /// Applies rate limit quotas and checks headers, before the request costs a transaction.
@@ -196,14 +196,54 @@ fn accesses(
     places.chain(elsewhere).map(access).collect()
 }
 
+/// What a request has done so far, as far as its `Idempotency-Key` and deadline depend on it.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Effects {
+    /// A transaction with the key or the deadline has taken effect.
+    pub(super) has_committed: bool,
+    /// It has changed another system.
+    pub(super) has_changed: bool,
+}
+
+/// Why a lookup must not run.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "it is matched at once, and a box would cost an allocation"
+)]
+pub(super) enum Stopped {
+    Result(Result<Evaluated, Refusal>),
+    UseUp(TxnId),
+}
+
+/// Checks the `Idempotency-Key` and the deadline before a lookup changes another system, which no commit can undo.
+pub(super) fn before_lookup(
+    core: &Core,
+    txn: &mut Txn,
+    seen: &Seen<'_>,
+    work: Option<Work>,
+    effects: Effects,
+) -> Option<Stopped> {
+    if work != Some(Work::Change) || effects.has_changed || !is_keyed(seen, effects) {
+        return None;
+    }
+    let reply = Reply::none();
+    let evaluation = keyed(seen, Ok(&reply), Sequel::ExternalChange, effects);
+    match evaluation.prepare(core.barrier(), txn) {
+        Ok(Prepared::Commit(KeyedCommit::UseUp(id))) => Some(Stopped::UseUp(id)),
+        Ok(Prepared::No | Prepared::Commit(_)) => None,
+        Ok(Prepared::Repeated(reply)) => Some(Stopped::Result(Ok(seen.result(*reply)))),
+        Err(refusal) => Some(Stopped::Result(Err(refusal))),
+    }
+}
+
 /// Uses up approvals, refuses a write while disks are full, and makes one with an `Idempotency-Key`
-/// take effect once. Each can replace the result. `has_written`: an earlier transaction of the request has the key.
+/// take effect once. Each can replace the result.
 pub(super) fn before_commit(
     core: &Core,
     txn: &mut Txn,
     seen: &Seen<'_>,
     result: &mut Result<Evaluated, Refusal>,
-    has_written: bool,
+    effects: Effects,
 ) -> Option<KeyedCommit> {
     if let Ok(done) = result {
         let approved = seen.request.approved.as_ref().filter(|_| !done.reply.again);
@@ -214,7 +254,7 @@ pub(super) fn before_commit(
             *result = Err(refusal);
         }
     }
-    if has_written || !idempotency::has_key(seen.request) || is_repeatable(seen) {
+    if !is_keyed(seen, effects) {
         return None;
     }
     let sequel = result
@@ -224,13 +264,8 @@ pub(super) fn before_commit(
             Next::Nothing if !done.reply.again => Sequel::Response,
             _ => Sequel::MoreWork,
         });
-    let evaluation = KeyedEvaluation {
-        request: seen.request,
-        kind: seen.kind,
-        is_authenticated: seen.caller.is_some(),
-        result: result.as_ref().map(|done| &done.reply),
-        sequel,
-    };
+    let reply = result.as_ref().map(|done| &done.reply);
+    let evaluation = keyed(seen, reply, sequel, effects);
     match evaluation.prepare(core.barrier(), txn) {
         Ok(Prepared::No) => {}
         Ok(Prepared::Commit(commit)) => return Some(commit),
@@ -240,10 +275,25 @@ pub(super) fn before_commit(
     None
 }
 
-fn is_repeatable(seen: &Seen<'_>) -> bool {
-    seen.effect == Effect::Read
-        || seen.is_login
-        || seen.route.is_some_and(idempotency::issues_credentials)
+fn is_keyed(seen: &Seen<'_>, effects: Effects) -> bool {
+    seen.effect != Effect::Read && !effects.has_committed && idempotency::has_key(seen.request)
+}
+
+fn keyed<'a>(
+    seen: &'a Seen<'_>,
+    result: Result<&'a Reply, &'a Refusal>,
+    sequel: Sequel,
+    effects: Effects,
+) -> KeyedEvaluation<'a> {
+    KeyedEvaluation {
+        request: seen.request,
+        kind: seen.kind,
+        is_authenticated: seen.caller.is_some(),
+        result,
+        sequel,
+        is_repeatable: seen.is_login || seen.route.is_some_and(|route| route.is_repeatable),
+        has_changed: effects.has_changed,
+    }
 }
 
 /// Discards the writes of a refused request, except that it consumed a use of a token with limited

@@ -59,7 +59,8 @@ const RENEW: Route = Route::new(
     "Renews a lease.",
     &[ID, INCREMENT],
     &[SysMethod::write(renew)],
-);
+)
+.repeatable();
 const RENEW_IN_PATH: Route = Route {
     pattern: "leases/renew/{id*}",
     fields: &[ID_IN_PATH, ID, INCREMENT],
@@ -70,7 +71,8 @@ const REVOKE: Route = Route::new(
     "Revokes a lease, if it exists.",
     &[ID, SYNC, COUNT],
     &[SysMethod::write(revoke)],
-);
+)
+.repeatable();
 const REVOKE_IN_PATH: Route = Route {
     pattern: "leases/revoke/{id*}",
     fields: &[ID_IN_PATH, ID, SYNC, COUNT],
@@ -82,6 +84,7 @@ const REVOKE_PREFIX: Route = Route::new(
     &[PREFIX, SYNC, COUNT],
     &[SysMethod::write(revoke_prefix)],
 )
+.repeatable()
 .guard(Guard::Sudo);
 const REVOKE_FORCE: Route = Route::new(
     "leases/revoke-force/{prefix*}",

@@ -26,6 +26,7 @@ pub(crate) static ROUTES: &[Route] = &[
         &[],
         &[SysMethod::write(wrap)],
     )
+    .repeatable()
     .payload(),
     Route::new(
         "wrapping/unwrap",

@@ -45,7 +45,8 @@ pub(crate) static ACCOUNTS: Kind = Kind::new(
         "Creates an account.",
         &[Field::new("role", FieldKind::Text, "A role.").in_path()],
         &[Method::generate(credentials)],
-    )]],
+    )
+    .repeatable()]],
 )
 .leases(&LeaseHandlers {
     create: Some(create),

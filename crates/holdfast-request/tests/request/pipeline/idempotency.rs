@@ -1,5 +1,7 @@
 //! Tests of writes that clients repeat with `Idempotency-Key`.
 
+use crate::doubles::external::with_system;
+use crate::features::leases::cluster_with_accounts;
 use crate::fixture::*;
 use holdfast_contract::{Incoming, InlineAuth, Operation, Refusal, Reply};
 use holdfast_request::index;
@@ -244,4 +246,112 @@ async fn deadline_without_a_key_is_refused() {
         .adjusted(&cluster.root, operation, path, body, adjust)
         .await;
     expect_text(answer.result, "is required with");
+}
+
+async fn now_ms(cluster: &TestCluster) -> u64 {
+    let leader = cluster.data("sys/leader").await;
+    leader["cluster_time_ms"].as_u64().unwrap()
+}
+
+#[tokio::test]
+async fn repeatable_route_runs_again_under_any_path() {
+    let cluster = cluster_with_accounts("repeatable").await;
+    let (root, node) = (&cluster.root, &cluster.node);
+    let id = expect_ok(cluster.read("db/creds/dev").await)
+        .lease
+        .unwrap()
+        .lease_id;
+    cluster.post("sys/namespaces/team", json!({})).await;
+    let token = cluster
+        .post("team/auth/token/create", json!({ "ttl": "1h" }))
+        .await;
+    let token = token.auth.unwrap().client_token;
+    for (path, body) in [
+        ("sys/leases/renew".to_owned(), json!({ "lease_id": id })),
+        (format!("sys/renew/{id}"), json!({})),
+        (
+            "team/auth/token/renew".to_owned(),
+            json!({ "token": token }),
+        ),
+        (format!("sys/leases/revoke/{id}"), json!({})),
+        ("sys/leases/revoke-prefix/db".to_owned(), json!({})),
+    ] {
+        let key = new_key(&cluster, "a");
+        for attempt in ["", " repeated"] {
+            let key = format!("{key}{attempt}");
+            expect_ok(send(node, root, &key, (Write, &path, body.clone())).await);
+        }
+    }
+    assert_eq!(with_system("repeatable", |system| system.accounts.len()), 0);
+}
+
+#[tokio::test]
+async fn deadline_is_checked_before_another_system_is_changed() {
+    let cluster = cluster_with_accounts("deadline").await;
+    let (root, node) = (&cluster.root, &cluster.node);
+    let id = expect_ok(cluster.read("db/creds/dev").await)
+        .lease
+        .unwrap()
+        .lease_id;
+    let (key, now_ms) = (new_key(&cluster, "a"), now_ms(&cluster).await);
+    let renew = || (Write, "sys/leases/renew", json!({ "lease_id": id }));
+    let revoke = (Write, "sys/leases/revoke", json!({ "lease_id": id }));
+    for request in [renew(), revoke, (Read, "db/creds/dev", json!({}))] {
+        let late = send(node, root, &format!("{key} first {now_ms}"), request).await;
+        expect_text(late, "past its deadline");
+    }
+    let malformed = send(node, root, &format!("{key} first soon"), renew()).await;
+    expect_text(malformed, "X-Holdfast-Deadline");
+    let changes = || with_system("deadline", |it| (it.extended, it.accounts.len()));
+    assert_eq!(changes(), (0, 1));
+    // A deadline that passes after the change does not leave the renewal half done.
+    let replica = Arc::clone(&cluster.replica);
+    let pass = async move { replica.set_time_ms(now_ms + 10) };
+    cluster.replica.before_next_proposal(pass);
+    expect_ok(send(node, root, &format!("{key} first {}", now_ms + 5), renew()).await);
+    assert_eq!(changes(), (1, 1));
+}
+
+#[tokio::test]
+async fn repeatable_write_cannot_commit_after_its_deadline() {
+    let cluster = cluster_with_accounts("commit-late").await;
+    let id = expect_ok(cluster.read("db/creds/dev").await)
+        .lease
+        .unwrap()
+        .lease_id;
+    let now_ms = now_ms(&cluster).await;
+    let replica = Arc::clone(&cluster.replica);
+    let pass = async move { replica.set_time_ms(now_ms + 10) };
+    cluster.replica.before_next_proposal(pass);
+    let key = format!("{} first {}", new_key(&cluster, "a"), now_ms + 5);
+    let revoke = (Write, "sys/leases/revoke", json!({ "lease_id": id }));
+    let late = send(&cluster.node, &cluster.root, &key, revoke).await;
+    expect_text(late, "past its deadline");
+    assert_eq!(with_system("commit-late", |it| it.accounts.len()), 1);
+}
+
+#[tokio::test]
+async fn node_action_does_not_ignore_a_deadline() {
+    let cluster = TestCluster::open().await;
+    let (key, now_ms) = (new_key(&cluster, "a"), now_ms(&cluster).await);
+    let seal = || (Write, "sys/seal", json!({}));
+    let late = send(
+        &cluster.node,
+        &cluster.root,
+        &format!("{key} first {now_ms}"),
+        seal(),
+    )
+    .await;
+    expect_text(late, "past its deadline");
+    let adjust = |incoming: &mut Incoming| {
+        let headers = &mut incoming.client.headers;
+        headers.insert("idempotency-key", key.parse().unwrap());
+        headers.insert("x-holdfast-deadline", (now_ms + 5_000).into());
+    };
+    let answer = cluster
+        .node
+        .adjusted(&cluster.root, Write, "sys/seal", json!({}), adjust)
+        .await;
+    expect_text(answer.result, "cannot be enforced");
+    expect_ok(cluster.read("sys/mounts").await);
 }
