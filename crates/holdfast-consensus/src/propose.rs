@@ -19,9 +19,9 @@ use tracing::Instrument as _;
 /// Maximum total size of a node's in-flight Raft proposals in KiB.
 pub(crate) const IN_FLIGHT_KIB_MAX: usize = 256 * 1024;
 /// Minimum backoff before a Raft proposal is retried. It doubles with each attempt.
-const RETRY_PAUSE_MIN: Duration = Duration::from_millis(1);
+pub(crate) const RETRY_PAUSE_MIN: Duration = Duration::from_millis(1);
 /// Maximum backoff before a Raft proposal is retried.
-const RETRY_PAUSE_MAX: Duration = Duration::from_millis(50);
+pub(crate) const RETRY_PAUSE_MAX: Duration = Duration::from_millis(50);
 
 /// A proposal in progress.
 struct Proposal<'a> {

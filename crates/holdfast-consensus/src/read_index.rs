@@ -8,6 +8,7 @@ use crate::batcher::Unanswered;
 use crate::codec;
 use crate::inner::{Inner, leader_after, leadership};
 use crate::lease;
+use crate::propose::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN};
 use crate::raft_types::{Raft, Vote};
 use crate::timing::millis;
 use holdfast_machine::Unavailable;
@@ -19,14 +20,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Pause before another attempt while leadership changes.
-const RETRY_PAUSE: Duration = Duration::from_millis(3);
-
 /// The answer of the node that was asked.
 enum Reply {
     Index(u64),
     /// Holds the leader that it knows.
     NotLeader(Option<u64>),
+    /// The leader reached no quorum, or did not answer.
     NoQuorum,
 }
 
@@ -37,7 +36,14 @@ pub(crate) async fn join(inner: &Inner, until: Instant) -> Result<u64, Unavailab
         Ok(result) => result,
         Err(Unanswered::Full) => stopped("too many reads are waiting"),
         Err(Unanswered::Stopped | Unanswered::Stopping) => stopped("this node is stopping"),
-        Err(Unanswered::TimedOut) => Err(Unavailable::NoQuorum),
+        Err(Unanswered::TimedOut) => Err(why_unanswered(&inner.raft()?)),
+    }
+}
+
+fn why_unanswered(raft: &Raft) -> Unavailable {
+    match leadership(raft).leader {
+        Some(_) => Unavailable::NoQuorum,
+        None => Unavailable::NoLeader,
     }
 }
 
@@ -49,20 +55,20 @@ pub(crate) async fn leased_round(inner: &Inner, time: Duration) -> Result<u64, U
     }
 }
 
-/// Asks the leader, or the next one if leadership moves. Gives up early if there is no leader.
+/// Asks the leader, or the next one if leadership moves. Like a write, it gives up after the time of a failover.
 pub(crate) async fn round(inner: &Inner, time: Duration) -> Result<u64, Unavailable> {
     let start = Instant::now();
     let until = start + time;
-    let leader_until = until.min(start + inner.timing.election_min);
-    let mut hint = None;
+    let leader_until = until.min(start + inner.timing.failover());
+    let (mut hint, mut pause) = (None, RETRY_PAUSE_MIN);
     loop {
-        let now = Instant::now();
-        if now >= until {
-            return Err(Unavailable::NoQuorum);
+        let (now, raft) = (Instant::now(), inner.raft()?);
+        if now >= leader_until {
+            return Err(why_unanswered(&raft));
         }
-        let raft = inner.raft()?;
         let time = (until - now).min(inner.timing.election_max * 2);
-        let leader = hint.take().or_else(|| leadership(&raft).leader);
+        let known = leadership(&raft).leader;
+        let leader = hint.take().or(known);
         let reply = match leader {
             Some(id) if id == inner.node() => on_leader(&raft, time).await?,
             Some(id) => {
@@ -80,14 +86,21 @@ pub(crate) async fn round(inner: &Inner, time: Duration) -> Result<u64, Unavaila
                 inner.freshness.record(index, now);
                 return Ok(index);
             }
-            Reply::NoQuorum => return Err(Unavailable::NoQuorum),
             Reply::NotLeader(next) if next != leader => hint = next,
-            Reply::NotLeader(_) => {}
+            Reply::NotLeader(_) | Reply::NoQuorum => {}
         }
-        if Instant::now() >= leader_until {
-            return Err(Unavailable::NoLeader);
+        let wait = if hint.is_some() {
+            RETRY_PAUSE_MIN
+        } else {
+            pause
+        };
+        tokio::select! {
+            biased;
+            _ = leader_after(&raft, known.unwrap_or(0)) => pause = RETRY_PAUSE_MIN,
+            () = tokio::time::sleep_until((Instant::now() + wait).min(leader_until)) => {
+                pause = (pause * 2).min(RETRY_PAUSE_MAX);
+            }
         }
-        tokio::time::sleep(RETRY_PAUSE).await;
     }
 }
 
@@ -124,7 +137,7 @@ async fn ask(inner: &Inner, leader: u64, time: Duration) -> Reply {
             }
             Some(Answered::NoQuorum(_)) | None => Reply::NoQuorum,
         },
-        Ok(_) | Err(_) => Reply::NotLeader(None),
+        Ok(_) | Err(_) => Reply::NoQuorum,
     }
 }
 

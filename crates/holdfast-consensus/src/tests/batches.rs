@@ -125,6 +125,31 @@ async fn follower_of_three_confirms_its_own_read() {
     cluster.down().await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn read_waits_for_a_failover_and_then_names_the_cause() {
+    let cluster = Cluster::memory(3).up().await;
+    let leader = cluster.leader().await;
+    let follower = others(&cluster, &[leader])[0];
+    let inner = &cluster.node(follower).inner;
+    let failover = inner.timing.failover();
+    cluster.memory_net().isolate(NodeId(follower));
+    let heal = async {
+        tokio::time::sleep(failover / 2).await;
+        cluster.memory_net().heal();
+    };
+    let (index, ()) = tokio::join!(read_index::round(inner, failover * 2), heal);
+    assert!(index.is_ok(), "{index:?}");
+    cluster.memory_net().isolate(NodeId(follower));
+    // The follower still knows its leader.
+    let brief = read_index::round(inner, inner.timing.heartbeat).await;
+    assert_eq!(brief, Err(holdfast_machine::Unavailable::NoQuorum));
+    let began = tokio::time::Instant::now();
+    assert!(read_index::round(inner, failover * 3).await.is_err());
+    assert!((failover..failover * 2).contains(&began.elapsed()));
+    cluster.memory_net().heal();
+    cluster.down().await;
+}
+
 /// What a leader answers to a follower's round, whether or not they are connected.
 async fn answer(cluster: &Cluster, leader: u64, follower: u64) -> Option<u64> {
     let vote = cluster.node(follower).inner.log.vote().unwrap();
