@@ -44,6 +44,11 @@ impl Expiry {
         }
     }
 
+    /// `None` if it has no end.
+    pub(crate) fn time_left(&self) -> Option<Duration> {
+        lock(&self.0).map(|(granted, ttl)| ttl.saturating_sub(granted.elapsed()))
+    }
+
     pub(crate) fn has_passed(&self) -> bool {
         self.has_passed_by(Duration::ZERO)
     }

@@ -42,24 +42,21 @@ impl Leases<'_> {
             body["increment"] = ttl_text(ttl).into();
         }
         self.0
-            .typed(Request::post("sys/leases/renew", body), "")
+            .typed(Request::post("sys/leases/renew", body).repeatable(), "")
             .await
     }
 
     /// The time until a lease expires. For one that has ended, the error is [`crate::ErrorKind::InvalidRequest`].
     pub async fn time_left(&self, id: &str) -> Result<Duration, SdkError> {
         let request = Request::post("sys/leases/lookup", json!({ "lease_id": id }));
-        let seconds: i64 = self.0.typed(request, "/data/ttl").await?;
+        let seconds: i64 = self.0.typed(request.repeatable(), "/data/ttl").await?;
         Ok(Duration::from_secs(seconds.try_into().unwrap_or(0)))
     }
 
     /// Revokes a lease.
     pub async fn revoke(&self, id: &str) -> Result<(), SdkError> {
         self.0
-            .done(Request::post(
-                "sys/leases/revoke",
-                json!({ "lease_id": id }),
-            ))
+            .done(Request::post("sys/leases/revoke", json!({ "lease_id": id })).repeatable())
             .await
     }
 }

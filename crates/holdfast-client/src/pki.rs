@@ -105,7 +105,8 @@ impl Pki<'_> {
             .await
     }
 
-    /// A certificate that is replaced, with a new key, soon after half of its lifetime.
+    /// A certificate that is replaced, with a new key, soon after half of its lifetime. So is one that is revoked, or whose
+    /// issuer is deleted, revoked or no longer the default.
     pub async fn live(
         &self,
         role: &str,

@@ -28,20 +28,25 @@ pub enum RenewalEnd {
     Refused(SdkError),
     /// The cluster was unavailable for nine tenths of the TTL.
     Outage,
+    /// A check of [`Client::call_and_keep`] found it revoked, or the issuer of a certificate deleted, revoked or replaced.
+    Revoked,
 }
 
 /// Renews a token or a lease until it is dropped.
 pub struct Renewal {
-    _task: OwnedTask,
+    task: OwnedTask,
     expiry: Expiry,
     end: watch::Receiver<Option<RenewalEnd>>,
 }
 
 impl Renewal {
-    fn start(expiry: Expiry, renew: impl Future<Output = RenewalEnd> + Send + 'static) -> Self {
+    pub(crate) fn start(
+        expiry: Expiry,
+        renew: impl Future<Output = RenewalEnd> + Send + 'static,
+    ) -> Self {
         let (sender, end) = watch::channel(None);
-        let _task = OwnedTask::spawn(async move { drop(sender.send(Some(renew.await))) });
-        Self { _task, expiry, end }
+        let task = OwnedTask::spawn(async move { drop(sender.send(Some(renew.await))) });
+        Self { task, expiry, end }
     }
 
     fn of(client: Client, mut lifetime: Lifetime) -> Self {
@@ -54,6 +59,29 @@ impl Renewal {
     #[must_use]
     pub fn has_expired(&self) -> bool {
         self.expiry.has_passed()
+    }
+
+    /// What is left of the last TTL that the server granted; `None` if there is none.
+    #[must_use]
+    pub fn time_left(&self) -> Option<Duration> {
+        self.expiry.time_left()
+    }
+
+    /// Stops the renewals, and counts it as expired. For a lease whose token has ended.
+    pub fn abandon(&self) {
+        self.task.abort();
+        self.expiry.end_now();
+    }
+
+    /// Like [`Self::end_reason`], for a renewal that is shared.
+    pub fn end_signal(&self) -> impl Future<Output = RenewalEnd> + Send + use<> {
+        let mut end = self.end.clone();
+        async move {
+            let end = end.wait_for(Option::is_some).await;
+            end.ok()
+                .and_then(|end| end.clone())
+                .unwrap_or(RenewalEnd::Outage)
+        }
     }
 
     /// Whether [`Self::ended`] would return at once.
@@ -70,10 +98,7 @@ impl Renewal {
 
     /// Like [`Self::ended`], with the reason.
     pub async fn end_reason(&mut self) -> RenewalEnd {
-        let end = self.end.wait_for(Option::is_some).await;
-        end.ok()
-            .and_then(|end| end.clone())
-            .unwrap_or(RenewalEnd::Outage)
+        self.end_signal().await
     }
 }
 
@@ -132,6 +157,8 @@ pub(crate) struct Lifetime {
     /// Zero if it does not expire.
     ttl: Duration,
     renewable: bool,
+    /// The part of the TTL after which it is replaced, if it is not renewable.
+    pub(crate) threshold: Option<f64>,
 }
 
 impl Lifetime {
@@ -144,6 +171,7 @@ impl Lifetime {
             granted,
             ttl: ttl.min(TTL_MAX),
             renewable: false,
+            threshold: None,
         }
     }
 
@@ -172,10 +200,14 @@ impl Lifetime {
     pub(crate) async fn keep(&mut self, client: &Client) -> RenewalEnd {
         let mut longest = self.ttl;
         while !self.ttl.is_zero() {
-            // After 50 to 65 % of the TTL: clients that started together spread out, and the rest covers an outage.
-            self.granted
-                .passed_by(self.ttl * 35 / 100 + half_random(self.ttl * 3 / 10))
-                .await;
+            let wait = match self.threshold.filter(|_| !self.renewable) {
+                Some(part) => {
+                    self.ttl.mul_f64(part) * 4 / 5 + half_random(self.ttl.mul_f64(part) / 5)
+                }
+                // After 50 to 65 % of the TTL: clients that started together spread out, and the rest covers an outage.
+                None => self.ttl * 35 / 100 + half_random(self.ttl * 3 / 10),
+            };
+            self.granted.passed_by(wait).await;
             if !self.renewable {
                 return RenewalEnd::Expiring;
             }
@@ -204,7 +236,7 @@ impl Lifetime {
         };
         let mut failures = 0;
         loop {
-            match client.granted(request.clone(), part).await {
+            match client.granted(request.clone().repeatable(), part).await {
                 Ok((seconds, grant)) => {
                     // The server rounds the last second down.
                     self.ttl =

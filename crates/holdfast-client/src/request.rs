@@ -40,7 +40,9 @@ pub(crate) enum Replay {
 }
 
 impl Replay {
-    /// What the method and path alone show. The type of a mount is unknown here, so typed calls declare more.
+    /// What the method and path alone show. No write is safe by its path, which can begin with a namespace or name a
+    /// KV secret. It gets an idempotency key, and the server runs it again if its route is repeatable. Typed calls declare
+    /// more, for servers without keys.
     pub(crate) fn of(method: &reqwest::Method, path: &str) -> Self {
         let segments: Vec<&str> = path.trim_matches('/').split('/').collect();
         match (method.as_str(), &segments[..]) {
@@ -53,16 +55,7 @@ impl Replay {
                 | [.., "gcp", "key", _],
             ) => Self::Unsafe,
             ("GET", [.., "cubbyhole", "response"]) => Self::Irreplaceable,
-            ("GET" | "HEAD" | "LIST" | "SCAN", _)
-            | (
-                _,
-                [
-                    "auth",
-                    "token",
-                    "renew" | "renew-self" | "lookup" | "lookup-self",
-                ],
-            )
-            | (_, ["sys", "leases" | "wrapping", "renew" | "lookup" | "revoke"]) => Self::Safe,
+            ("GET" | "HEAD" | "LIST" | "SCAN", _) => Self::Safe,
             (
                 _,
                 [
@@ -272,9 +265,8 @@ mod tests {
             (Request::list("kv/creds/a"), Replay::Safe),
             (Request::get("secret/data/creds/a"), Replay::Safe),
             (Request::get("db/static-creds/a"), Replay::Safe),
-            (post("auth/token/renew-self"), Replay::Safe),
+            (post("auth/token/renew-self"), Replay::Unsafe),
             (Request::get("team/db/creds/a"), Replay::Unsafe),
-            (post("kv/auth/token/renew-self"), Replay::Unsafe),
             (Request::delete("a"), Replay::Unsafe),
             (post("sys/rekey/update"), Replay::Irreplaceable),
         ] {

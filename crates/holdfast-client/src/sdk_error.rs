@@ -93,7 +93,11 @@ fn kind_of(refusal: &ServerRefusal) -> ErrorKind {
         429 => ErrorKind::RateLimited,
         503 if says("is sealed") || says("not initialized") => ErrorKind::Sealed,
         503 if says("is unknown") => ErrorKind::UnknownOutcome,
-        503 if says("is used up") || says("no leader is known") || says("too many requests") => {
+        503 if says("is used up")
+            || says("no leader is known")
+            || says("no quorum responded")
+            || says("too many requests") =>
+        {
             ErrorKind::Unavailable
         }
         502 if says("may or may not have been") => ErrorKind::UnknownOutcome,

@@ -12,8 +12,8 @@ pub struct TokenAuth<'a> {
 }
 
 impl TokenAuth<'_> {
-    async fn auth(&self, path: &str, body: Json) -> Result<Auth, CallError> {
-        let secret = self.client.write(path, body).await?;
+    async fn auth(&self, request: Request) -> Result<Auth, CallError> {
+        let secret = self.client.call(request).await?.secret()?;
         secret
             .and_then(|secret| secret.auth)
             .ok_or(CallError::Malformed("an answer without a token"))
@@ -24,7 +24,8 @@ impl TokenAuth<'_> {
     /// # Errors
     /// When the server refuses or cannot be reached.
     pub async fn create(&self, settings: Json) -> Result<Auth, CallError> {
-        self.auth("auth/token/create", settings).await
+        self.auth(Request::post("auth/token/create", settings))
+            .await
     }
 
     /// Looks up the client's own token.
@@ -47,7 +48,8 @@ impl TokenAuth<'_> {
     /// # Errors
     /// When the server refuses or cannot be reached.
     pub async fn renew_self(&self) -> Result<Auth, CallError> {
-        self.auth("auth/token/renew-self", json!({})).await
+        let request = Request::post("auth/token/renew-self", json!({}));
+        self.auth(request.repeatable()).await
     }
 
     /// Revokes the client's own token with all its children.

@@ -81,7 +81,8 @@ impl Wrapping<'_> {
 
     /// The path whose response a token wraps. Check it before you trust the content.
     pub async fn creation_path(&self, token: &Token) -> Result<String, SdkError> {
-        let request = Request::post("sys/wrapping/lookup", json!({ "token": token.expose() }));
+        let request =
+            Request::post("sys/wrapping/lookup", json!({ "token": token.expose() })).repeatable();
         self.0
             .with_wrap_ttl("")
             .typed(request, "/data/creation_path")

@@ -1,18 +1,19 @@
 //! Live values that expire: accounts and certificates.
 
 use super::value::{Live, LiveSource};
+use crate::certificate_check::{CertificateCheck, IssuingPath};
 use crate::client::Client;
 use crate::expiry::{Expiry, Moment};
 use crate::leases::Lease;
 use crate::renew::Lifetime;
 use crate::request::Request;
-use crate::retry::half_random;
+use crate::revocation::RevocationCheck;
 use crate::sdk_error::{ErrorKind, SdkError};
 use crate::token::Token;
 use crate::typed::decode;
 use serde_json::Value as Json;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
-use tokio::time::sleep;
 
 type BodyDecoder<T> = fn(&Json) -> Result<T, SdkError>;
 
@@ -23,8 +24,7 @@ pub(crate) struct IssuedSource<T> {
     lifetime: Lifetime,
     /// The lease ends with this token.
     owner: Option<Token>,
-    /// For a certificate, the path that shows its revocation.
-    status_path: Option<String>,
+    certificate: Option<Arc<Mutex<CertificateCheck>>>,
 }
 
 impl<T: Send + Sync + 'static> IssuedSource<T> {
@@ -41,17 +41,16 @@ impl<T: Send + Sync + 'static> IssuedSource<T> {
             decode,
             lifetime: Lifetime::of(Lease::default(), Moment::now()),
             owner: None,
-            status_path: None,
+            certificate: None,
         };
         Live::start(client, source).await
     }
 
     fn check(&self) -> RevocationCheck {
         RevocationCheck {
-            client: self.client.clone(),
             lease_id: self.lifetime.lease_id.clone(),
-            status_path: self.status_path.clone(),
-            expiry: self.lifetime.expiry.clone(),
+            certificate: self.certificate.clone(),
+            ..RevocationCheck::new(self.client.clone(), self.lifetime.expiry.clone())
         }
     }
 }
@@ -60,6 +59,11 @@ impl<T: Send + Sync + 'static> LiveSource for IssuedSource<T> {
     type Value = T;
 
     async fn fetch(&mut self) -> Result<Option<T>, SdkError> {
+        let path = IssuingPath::of(&self.request);
+        let named = match &path {
+            Some(path) => path.named_issuer(&self.client).await,
+            None => None,
+        };
         let (body, grant) = self
             .client
             .granted::<Json>(self.request.clone(), "")
@@ -78,12 +82,8 @@ impl<T: Send + Sync + 'static> LiveSource for IssuedSource<T> {
         }
         self.owner = grant.token.filter(|_| lifetime.lease_id.is_some());
         self.lifetime = lifetime;
-        let certificate = self
-            .request
-            .path
-            .rsplit_once("/issue/")
-            .zip(body["data"]["serial_number"].as_str());
-        self.status_path = certificate.map(|((mount, _), serial)| format!("{mount}/cert/{serial}"));
+        let certificate = path.and_then(|path| CertificateCheck::new(path, &body["data"], named));
+        self.certificate = certificate.map(|check| Arc::new(Mutex::new(check)));
         (self.decode)(&body).map(Some)
     }
 
@@ -92,7 +92,7 @@ impl<T: Send + Sync + 'static> LiveSource for IssuedSource<T> {
         tokio::select! {
             _ = self.lifetime.keep(client) => {}
             () = client.token_replaced(self.owner.as_ref()) => {}
-            () = check.revoked() => {}
+            () = check.revoked(client.shared.poll_interval) => {}
         }
     }
 
@@ -109,57 +109,5 @@ impl<T: Send + Sync + 'static> LiveSource for IssuedSource<T> {
 
     fn revocation_check(&self) -> Option<RevocationCheck> {
         Some(self.check())
-    }
-}
-
-/// No event reports the revocation of a lease, a token or a certificate.
-pub(super) struct RevocationCheck {
-    client: Client,
-    lease_id: Option<String>,
-    status_path: Option<String>,
-    expiry: Expiry,
-}
-
-impl RevocationCheck {
-    /// Asks the cluster, and ends the value if it is revoked.
-    pub(super) async fn is_revoked(&self) -> bool {
-        drop(self.look_up().await);
-        self.expiry.has_passed()
-    }
-
-    async fn revoked(mut self) {
-        while !self.expiry.has_passed() {
-            sleep(half_random(self.client.shared.poll_interval)).await;
-            if self
-                .look_up()
-                .await
-                .is_err_and(|error| !error.kind().is_transient())
-            {
-                // Its role has `no_store`.
-                self.status_path = None;
-            }
-        }
-    }
-
-    /// Fails if the status of the certificate cannot be read.
-    async fn look_up(&self) -> Result<(), SdkError> {
-        if let Some(id) = &self.lease_id
-            && let Err(error) = self.client.leases().time_left(id).await
-            && matches!(
-                error.kind(),
-                ErrorKind::InvalidRequest | ErrorKind::InvalidToken
-            )
-        {
-            self.expiry.end_now();
-        } else if let Some(path) = &self.status_path
-            && self
-                .client
-                .typed::<u64>(Request::get(path), "/data/revocation_time")
-                .await?
-                > 0
-        {
-            self.expiry.end_now();
-        }
-        Ok(())
     }
 }

@@ -1,9 +1,9 @@
 //! A live value, and the task that updates it from any source.
 
-use super::issued::RevocationCheck;
 use crate::client::Client;
 use crate::expiry::Expiry;
 use crate::retry::{OUTAGE_PAUSE_MAX, backoff};
+use crate::revocation::RevocationCheck;
 use crate::sdk_error::{ErrorKind, SdkError};
 use crate::task::OwnedTask;
 use std::fmt;

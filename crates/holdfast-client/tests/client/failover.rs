@@ -2,7 +2,7 @@
 
 use crate::mock::{MockNode, answer, node, ok, refusal, scripted};
 use futures::future::try_join_all;
-use holdfast_client::{CallError, Client, ErrorKind};
+use holdfast_client::{CallError, Client, ErrorKind, Request};
 use serde_json::json;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,7 +17,8 @@ async fn pair() -> (Arc<MockNode>, Arc<MockNode>, Client) {
 async fn hung_node_is_left_after_one_shared_check() {
     let (hung, other, client) = pair().await;
     hung.holds.send_replace(Some(""));
-    let renewals = (0..20).map(|_| client.write("auth/token/renew-self", json!({})));
+    let renewal = || Request::post("auth/token/renew-self", json!({})).repeatable();
+    let renewals = (0..20).map(|_| client.call(renewal()));
     let forwarded = http::Request::put("/v1/b?c").body("{}".into()).unwrap();
     tokio::try_join!(
         try_join_all(renewals),
