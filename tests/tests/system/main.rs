@@ -3,6 +3,7 @@
 
 mod addresses;
 mod agent;
+mod agent_revocations;
 mod api_shapes;
 mod apply;
 mod approvals;

@@ -182,7 +182,15 @@ impl Api {
     pub(super) async fn serve(self: Arc<Self>, stream: Stream, mut stop: watch::Receiver<bool>) {
         let service = service_fn(move |request: Request<Incoming>| {
             let api = Arc::clone(&self);
-            async move { Ok::<_, Infallible>(api.answer(request).await) }
+            async move {
+                let has_body = !request.body().is_end_stream();
+                let mut response = api.answer(request).await;
+                // The API, too, can refuse a request before it has read the body.
+                if has_body && response.status().as_u16() >= 400 {
+                    crate::proxy::announce_close(&mut response);
+                }
+                Ok::<_, Infallible>(response)
+            }
         });
         let mut connection = pin!(
             http1::Builder::new()

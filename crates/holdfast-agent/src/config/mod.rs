@@ -161,7 +161,10 @@ impl Config {
             let wrong = || block.invalid("lease_renewal_threshold is above 0 and at most 1");
             self.threshold = Some(threshold.ok_or_else(wrong)?);
         }
-        block.without_effect(&["max_connections_per_host"], "secrets are read one by one");
+        block.without_effect(
+            &["max_connections_per_host"],
+            "the agent limits its concurrent requests itself",
+        );
         block.end()
     }
 

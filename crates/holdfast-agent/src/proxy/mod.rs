@@ -24,7 +24,7 @@ use http::header::{CONNECTION, CONTENT_TYPE, HOST, HeaderName, HeaderValue, UPGR
 use http::uri::Authority;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::upgrade::OnUpgrade;
@@ -149,9 +149,13 @@ async fn requests(stream: Stream, shared: Arc<Shared>, rules: Arc<Rules>) {
         async move {
             let time = rules.http.response_time.unwrap_or(Duration::MAX);
             let late = "max_request_duration or http_write_timeout has passed; the request may have taken effect";
-            let response = timeout(time, shared.answer(request, &rules)).await;
+            let mut is_read = request.body().is_end_stream();
+            let response = timeout(time, shared.answer(request, &rules, &mut is_read)).await;
             let mut response =
                 response.unwrap_or_else(|_| refusal(StatusCode::GATEWAY_TIMEOUT, late));
+            if !is_read {
+                announce_close(&mut response);
+            }
             rules
                 .http
                 .add_headers(response.status(), response.headers_mut());
@@ -168,9 +172,20 @@ async fn requests(stream: Stream, shared: Arc<Shared>, rules: Arc<Rules>) {
     }
 }
 
+/// For a response before the end of the request's body. The next request would begin after that, so the connection ends.
+pub(crate) fn announce_close(response: &mut Response<Body>) {
+    let close = HeaderValue::from_static("close");
+    response.headers_mut().insert(CONNECTION, close);
+}
+
 impl Shared {
-    /// Answers one request.
-    async fn answer(&self, mut request: Request<Incoming>, rules: &Rules) -> Response<Body> {
+    /// Answers one request. Sets `is_read` when its body has ended.
+    async fn answer(
+        &self,
+        mut request: Request<Incoming>,
+        rules: &Rules,
+        is_read: &mut bool,
+    ) -> Response<Body> {
         if let Err(why) = holdfast_sanitize::check_host(&request) {
             return refusal(StatusCode::BAD_REQUEST, why);
         }
@@ -219,6 +234,7 @@ impl Shared {
                 "the body is larger than 32 MiB or max_request_size, or incomplete",
             );
         };
+        *is_read = true;
         let mut forward = Forward {
             method: parts.method,
             target: parts

@@ -1,5 +1,5 @@
-//! Secrets that were read, and what keeps them up to date: leases are renewed, other secrets are read again after some
-//! time. KV secrets are also read again as soon as the cluster reports a change, if the token may subscribe to it.
+//! Secrets that were read, and what keeps them up to date: the SDK renews leases and notices revocations, and other
+//! secrets are read again after some time. KV secrets are also read again as soon as the cluster reports a change, if the token may subscribe to it.
 //!
 //! Two templates that read the same path get the same answer, so a lease is created only once. A value stays in use
 //! until a newer one was read, also while the cluster cannot be reached.
@@ -7,42 +7,40 @@
 mod files;
 mod lease;
 mod mounts;
+mod refresh;
 
 use crate::login::Login;
 use crate::pause;
-use crate::template::pki::Bundle;
+use crate::template::pki::{self, Bundle};
 use files::Files;
-use holdfast_client::{CallError, Change, Client, OUTAGE_PAUSE_MAX, Request, Watch};
-use lease::{lease_of, renew};
-use mounts::{Mounts, common_path, is_below};
+use holdfast_client::{CallError, CertificateStanding, Client, KeepOptions, Renewal, Request};
+use mounts::Mounts;
 use serde_json::{Map, Value as Json, json};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::sync::{Mutex, Notify, watch};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, timeout};
 
 pub(crate) use lease::Lease;
 pub(crate) use mounts::clean_path;
 
-/// Initial backoff (before jitter) after the agent fails to refresh a secret.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-/// Maximum backoff after the agent fails to refresh a secret.
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// Maximum interval at which the agent checks leases, certificates and the passwords of static roles for a revocation.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The part of its lifetime after which a secret that cannot be renewed is replaced, unless it is configured.
+const THRESHOLD: f64 = 0.5;
 /// Minimum interval between two reads of one secret by the agent.
 const AGE_MIN: Duration = Duration::from_secs(1);
 /// Minimum age of rejected dynamic credentials before the proxy requests new ones. Each lease
 /// creates an account, and clients can cause rejections, for example through `pg_hba.conf`.
 const REFUSED_AGE_MIN: Duration = Duration::from_secs(10);
-/// Secrets that have changed are read within this time. It joins many changes, and not all agents read at once.
-const SOON: Duration = Duration::from_millis(500);
 /// How long the end of all leases may take.
 const END_TIME: Duration = Duration::from_secs(5);
 /// Wait if nothing has to be renewed or read again.
 const IDLE: Duration = Duration::from_hours(24);
-/// What a policy needs so that the cluster reports changes.
-const RULES: &str = r#""subscribe" on the secrets, and path "sys/events/subscribe/kv*" { capabilities = ["read"] }"#;
+/// Wait for a secret that only the end of its renewal makes due.
+const NEVER: Duration = Duration::from_hours(10 * 365 * 24);
 
 /// A request whose answer is kept. It has no `Debug`, because fields may be secret.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -90,8 +88,15 @@ struct Entry {
     lease: Option<Lease>,
     /// When it was last read, or could not be read.
     read: Instant,
-    /// When to renew or read again.
+    /// When to read again, unless its renewal ends before.
     due: Instant,
+    /// `None` once its end was noticed.
+    renewal: Option<Arc<Renewal>>,
+    /// The value may not work any more, so a refusal is retried as soon as an outage.
+    is_urgent: bool,
+    /// It is a certificate from a file, which the cluster has not confirmed yet.
+    is_offered: bool,
+    is_refreshing: bool,
     failures: u32,
 }
 
@@ -187,107 +192,68 @@ impl Sources {
             let client = self.login.client().await;
             let entry = self.fetch(&client, query).await?;
             entries.insert(query.clone(), entry);
-            self.changes.send_modify(|count| *count += 1);
+            self.added.notify_one();
+            self.report_change();
         }
         Ok(())
     }
 
-    /// Stores an answer that is already known, if there is none.
-    pub(crate) async fn offer(&self, query: &Query, body: Json) {
+    fn report_change(&self) {
+        self.changes.send_modify(|count| *count += 1);
+    }
+
+    /// Uses the certificate that a file has, if the query has no answer yet and the mount stands behind it. Before the first
+    /// login, it is used until the mount can be asked.
+    pub(crate) async fn offer(&self, query: &Query, body: Json) -> Result<(), FetchError> {
         let mut entries = self.entries.lock().await;
-        if !entries.contains_key(query) {
-            entries.insert(query.clone(), self.entry(query, body));
-            self.added.notify_one();
+        if entries.contains_key(query) {
+            return Ok(());
         }
-    }
-
-    /// Renews and reads again what is due, until this is cancelled.
-    pub(crate) async fn keep_fresh(self: Arc<Self>) {
-        let mut login = self.login.clone();
-        login.wait_for_first().await;
-        let mut watched = None;
-        let mut watch = None;
-        let mut is_told = false;
-        loop {
-            let (next, secrets) = {
-                let entries = self.entries.lock().await;
-                let next = entries.values().map(|entry| entry.due).min();
-                let secrets = entries.keys().filter_map(|query| self.secret(query));
-                (next, common_path(secrets))
-            };
-            if watch.is_none() || watched != secrets {
-                let client = self.login.client().await;
-                let path = secrets.as_deref().filter(|_| self.interval.is_some());
-                watch = path.map(|path| client.watch(path));
-                watched = secrets;
-            }
-            let next = next.unwrap_or_else(|| Instant::now() + IDLE);
-            tokio::select! {
-                () = sleep_until(next) => self.refresh_due().await,
-                () = self.added.notified() => {}
-                () = self.files.changed() => self.changes.send_modify(|count| *count += 1),
-                change = self.changed(watch.as_mut(), &mut is_told) => self.on_change(change).await,
-                () = login.replaced() => {
-                    watch = None;
-                    self.on_new_token().await;
-                }
-            }
-        }
-    }
-
-    /// Waits until the cluster reports a change. Logs once if the token may not subscribe.
-    async fn changed(&self, watch: Option<&mut Watch>, is_told: &mut bool) -> Option<Change> {
-        let Some(watch) = watch else {
-            return std::future::pending().await;
+        let entry = match self.login.client_now() {
+            Some(client) => self.adopt(&client, query, body).await?,
+            None => Entry {
+                due: Instant::now(),
+                is_urgent: true,
+                is_offered: true,
+                ..self.entry(query, body, None)
+            },
         };
-        loop {
-            match watch.changed_or_refused().await {
-                Ok(change) => return change,
-                Err(error) if matches!(error.status(), Some(400 | 403)) && !*is_told => {
-                    *is_told = true;
-                    let every = self.interval.unwrap_or(IDLE);
-                    tracing::info!(
-                        ?every,
-                        "polling for changes; to subscribe to events, the policy needs {RULES}"
-                    );
+        entries.insert(query.clone(), entry);
+        self.added.notify_one();
+        Ok(())
+    }
+
+    /// The entry for a certificate from a file, or for its replacement.
+    async fn adopt(&self, client: &Client, query: &Query, body: Json) -> Result<Entry, FetchError> {
+        let pem = body["data"]["certificate"].as_str().unwrap_or_default();
+        let standing = client.keep_certificate(query.path(), pem, self.options(query));
+        let renewal = match standing
+            .await
+            .map_err(|error| Failed::Call(error).at(query))?
+        {
+            CertificateStanding::Trusted(renewal) => renewal,
+            CertificateStanding::Distrusted => return self.fetch(client, query).await,
+            // Only a new certificate shows which issuer the role uses now.
+            CertificateStanding::OtherIssuer(renewal) => {
+                let new = self.fetch(client, query).await?;
+                let issuer = |body| Bundle::of_response(body).map(|bundle| bundle.issuer);
+                if issuer(&new.body) != issuer(&body) {
+                    return Ok(new);
                 }
-                Err(_) => {}
+                renewal
             }
-        }
+        };
+        Ok(self.entry(query, body, Some(renewal)))
     }
 
-    /// The previous token's leases are revoked with it, and a restore may have changed what it read.
-    async fn on_new_token(&self) {
-        let mut entries = self.entries.lock().await;
-        for (query, entry) in entries.iter_mut() {
-            if let Some(lease) = entry.lease.take() {
-                lease.ends_in(Duration::ZERO);
-                entry.due = Instant::now();
-            } else if matches!(query, Query::Read(_) | Query::Get(..) | Query::List(_)) {
-                entry.due = Instant::now();
-            }
-        }
-    }
-
-    /// Makes the secrets due that a change concerns; all if it is unknown what has changed.
-    async fn on_change(&self, change: Option<Change>) {
-        let changed = change.map(|change| self.mounts.kv_path(&change.path));
-        if changed == Some(None) {
-            // It is in a mount of which nothing is used.
-            return;
-        }
-        let changed = changed.flatten();
-        let due = Instant::now() + pause::half_random(SOON);
-        let mut entries = self.entries.lock().await;
-        for (query, entry) in entries.iter_mut() {
-            let is_concerned = |secret: String| {
-                let changed = changed.as_deref();
-                changed.is_none_or(|changed| is_below(changed, &secret))
-            };
-            if self.secret(query).is_some_and(is_concerned) {
-                entry.due = entry.due.min(due.max(entry.read + AGE_MIN));
-            }
-        }
+    fn options(&self, query: &Query) -> KeepOptions {
+        let mut options = KeepOptions::default();
+        options.check_interval = self.interval.map(|_| CHECK_INTERVAL);
+        options.threshold = self.threshold.or(Some(match query {
+            Query::Certificate { .. } => pki::THRESHOLD,
+            _ => THRESHOLD,
+        }));
+        options
     }
 
     /// The KV secret or folder that a query reads, as `kv get` spells it.
@@ -298,83 +264,36 @@ impl Sources {
         }
     }
 
-    async fn refresh_due(&self) {
-        let now = Instant::now();
-        let due: Vec<(Query, Option<Lease>)> = {
-            let entries = self.entries.lock().await;
-            let due = entries.iter().filter(|(_, entry)| entry.due <= now);
-            due.map(|(query, entry)| (query.clone(), entry.lease.clone()))
-                .collect()
-        };
-        let mut changed = false;
-        for (query, lease) in due {
-            changed |= self.refresh(&query, lease).await;
-        }
-        if changed {
-            self.changes.send_modify(|count| *count += 1);
-        }
-    }
-
-    /// Renews or reads again. Returns whether there is another value.
-    async fn refresh(&self, query: &Query, lease: Option<Lease>) -> bool {
-        let client = self.login.client().await;
-        let result = match renew(&client, lease.as_ref()).await {
-            Ok(Some(time)) => {
-                let mut entries = self.entries.lock().await;
-                if let Some(entry) = entries.get_mut(query) {
-                    entry.due = Instant::now() + pause::spread(time / 2).max(AGE_MIN);
-                    entry.failures = 0;
-                }
-                return false;
-            }
-            Ok(None) => self.fetch(&client, query).await,
-            Err(error) => Err(error.at(query)),
-        };
-        if let (Err(FetchError::Call { source, .. }), Some(token)) =
-            (&result, client.token_in_use())
-            && source.status() == Some(403)
-        {
-            self.login.replace_token(token).await;
-        }
-        let mut entries = self.entries.lock().await;
-        let Some(entry) = entries.get_mut(query) else {
-            return false;
-        };
-        match result {
-            Ok(new) => {
-                let changed = content(&entry.body) != content(&new.body);
-                *entry = new;
-                changed
-            }
-            Err(error) => {
-                let path = query.path();
-                tracing::warn!(
-                    path,
-                    error = crate::error::chain(&error),
-                    "cannot refresh a secret, keeping the previous value"
-                );
-                let is_outage = matches!(&error, FetchError::Call { source, .. } if source.kind().is_transient());
-                let pause_max = if is_outage {
-                    OUTAGE_PAUSE_MAX
-                } else {
-                    PAUSE_MAX
-                };
-                let wait = pause::after_failures(entry.failures, PAUSE_MIN, pause_max);
-                entry.read = Instant::now();
-                entry.due = entry.read + wait;
-                entry.failures = entry.failures.saturating_add(1);
-                false
-            }
-        }
-    }
-
     async fn fetch(&self, client: &Client, query: &Query) -> Result<Entry, FetchError> {
         let fetched = self.request(client, query).await;
-        let body = fetched.map_err(|error| error.at(query))?;
-        Ok(self.entry(query, body))
+        let (body, renewal) = fetched.map_err(|error| error.at(query))?;
+        let mut entry = self.entry(query, body, renewal);
+        // No event reports the rotation of a static role.
+        if self.interval.is_some()
+            && self.is_static_role(query, &entry)
+            && !client.has_limited_token()
+        {
+            entry.due = entry
+                .due
+                .min(entry.read + pause::half_random(CHECK_INTERVAL));
+            entry.is_urgent = true;
+        }
+        Ok(entry)
     }
 
-    async fn request(&self, client: &Client, query: &Query) -> Result<Json, Failed> {
+    fn is_static_role(&self, query: &Query, entry: &Entry) -> bool {
+        let mut segments = query.path().split('/');
+        matches!(query, Query::Read(_) | Query::Get(..))
+            && entry.lease.is_none()
+            && self.secret(query).is_none()
+            && segments.any(|name| matches!(name, "static-creds" | "static-cred"))
+    }
+
+    async fn request(
+        &self,
+        client: &Client,
+        query: &Query,
+    ) -> Result<(Json, Option<Renewal>), Failed> {
         let (path, version) = match (query, query.path().split_once("?version=")) {
             (Query::Read(_), Some((path, version))) => (path, Some(version)),
             _ => (query.path(), None),
@@ -407,20 +326,23 @@ impl Sources {
         // The default of Vault's client for this route, which needs a TTL.
         let wrapping = (path == "sys/wrapping/wrap").then(|| client.with_wrap_ttl("5m"));
         let client = wrapping.as_ref().unwrap_or(client);
-        match client.call(request).await {
-            Ok(response) => Ok(response.body.unwrap_or_default()),
+        match client.call_and_keep(request, self.options(query)).await {
+            Ok((response, renewal)) => Ok((response.body.unwrap_or_default(), renewal)),
             Err(error) if error.status() == Some(404) => match query {
-                Query::List(_) => Ok(json!({ "data": { "keys": [] } })),
+                Query::List(_) => Ok((json!({ "data": { "keys": [] } }), None)),
                 _ => Err(Failed::Missing),
             },
             Err(error) => Err(Failed::Call(error)),
         }
     }
 
-    fn entry(&self, query: &Query, body: Json) -> Entry {
-        let lease = lease_of(&body);
+    fn entry(&self, query: &Query, body: Json, renewal: Option<Renewal>) -> Entry {
+        let renewal = renewal.map(Arc::new);
+        let lease = renewal
+            .as_ref()
+            .and_then(|renewal| Lease::of(&body, renewal));
         let interval = self.interval.unwrap_or(IDLE);
-        let part = |life: Duration| life.mul_f64(self.threshold.unwrap_or(0.5));
+        let part = |life: Duration| life.mul_f64(self.threshold.unwrap_or(THRESHOLD));
         let issued = match query {
             Query::Certificate { .. } => {
                 Bundle::of_response(&body).and_then(|bundle| bundle.time_left(self.threshold))
@@ -432,8 +354,7 @@ impl Sources {
         // If the clock of this machine is wrong, each new certificate seems to have expired.
         let wait = match (issued.filter(|wait| !wait.is_zero()), &lease) {
             (Some(wait), _) => wait,
-            (None, Some(lease)) if lease.renewable => lease.first / 2,
-            (None, Some(lease)) => part(lease.first),
+            (None, Some(_)) => NEVER,
             (None, None) => life_of(&body).map_or(interval, |life| life.min(interval)),
         };
         Entry {
@@ -441,6 +362,10 @@ impl Sources {
             lease,
             read: Instant::now(),
             due: Instant::now() + pause::spread(wait).max(AGE_MIN),
+            renewal,
+            is_urgent: false,
+            is_offered: false,
+            is_refreshing: false,
             failures: 0,
         }
     }
@@ -465,11 +390,14 @@ impl Sources {
 
     /// Revokes one lease.
     pub(crate) async fn end(&self, lease: &Lease) {
-        let Some(client) = self.login.client_now() else {
+        let Some(client) = self.login.client_now().filter(|_| !lease.id.is_empty()) else {
             return;
         };
         let body = json!({ "lease_id": lease.id });
-        match client.write("sys/leases/revoke", body).await {
+        match client
+            .call(Request::post("sys/leases/revoke", body).repeatable())
+            .await
+        {
             // It has ended before.
             Err(error) if error.status() != Some(400) => {
                 tracing::warn!(%error, "cannot revoke a lease, it will expire");
@@ -555,10 +483,8 @@ mod tests {
     }
 
     #[test]
-    fn created_token_is_a_lease_and_its_replacement_a_change() {
+    fn replacement_of_a_created_token_is_a_change() {
         let created = |token| json!({ "auth": { "client_token": token, "lease_duration": 60, "renewable": true } });
-        let lease = lease_of(&created("one")).unwrap();
-        assert!(lease.renewable && lease.token.is_some() && lease.first.as_secs() == 60);
         assert_ne!(content(&created("one")), content(&created("two")));
     }
 

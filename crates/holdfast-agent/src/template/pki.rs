@@ -7,11 +7,12 @@ use serde_json::{Value as Json, json};
 use std::io::Read as _;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
+use x509_parser::oid_registry::OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER;
 use x509_parser::parse_x509_certificate;
 use zeroize::Zeroizing;
 
 /// The part of a certificate's lifetime after which Vault Agent replaces it.
-const THRESHOLD: f64 = 0.9;
+pub(crate) const THRESHOLD: f64 = 0.9;
 
 /// PEM blocks, each with a final line break. Absent ones are empty.
 #[derive(Default)]
@@ -22,6 +23,8 @@ pub(crate) struct Bundle {
     pub(super) chain: Vec<String>,
     /// Start and end of the certificate's validity, in seconds since 1970.
     validity: Option<(i64, i64)>,
+    /// The name and the key ID of the certificate's issuer.
+    pub(crate) issuer: Vec<u8>,
     /// The common names.
     names: Vec<String>,
 }
@@ -78,6 +81,10 @@ impl Bundle {
             let names = parsed.subject().iter_common_name();
             let names = names.filter_map(|name| name.as_str().ok());
             self.names = names.map(str::to_owned).collect();
+            let mut extensions = parsed.extensions().iter();
+            let key_id = extensions.find(|one| one.oid == OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER);
+            let key_id = key_id.map(|one| one.value).unwrap_or_default();
+            self.issuer = [parsed.issuer().as_raw(), key_id].concat();
             let validity = parsed.validity();
             self.validity = Some((
                 validity.not_before.timestamp(),

@@ -125,7 +125,8 @@ fn certificate(host: &Host, call: &Call<'_>) -> Outcome {
     });
     if let Some(written) = written {
         let offer = host.sources.offer(&query, written.to_response());
-        host.runtime.block_on(offer);
+        let offered = host.runtime.block_on(offer);
+        offered.map_err(|error| host.failure(crate::error::chain(&error)))?;
     }
     host.get(query, |body| {
         let bundle = Bundle::of_response(body)
