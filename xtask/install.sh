@@ -239,6 +239,9 @@ vault)
 terraform)
   conda terraform=1.15.5 terraform-provider-vault=5.9.0
   ;;
+opentofu)
+  conda opentofu=1.11.5
+  ;;
 seaweedfs)
   # An S3-compatible server.
   conda seaweedfs=4.18

@@ -18,7 +18,7 @@ const NO_APT: &str = "HOLDFAST_NO_APT";
 const APT_NEEDED: &str = "system packages are needed: ";
 
 /// Programs that tests find by a variable.
-const CLIENTS: [(&str, &str); 14] = [
+const CLIENTS: [(&str, &str); 15] = [
     ("actionlint", "HOLDFAST_ACTIONLINT"),
     ("clippy", "HOLDFAST_CLIPPY"),
     ("moto", "HOLDFAST_MOTO"),
@@ -32,6 +32,7 @@ const CLIENTS: [(&str, &str); 14] = [
     ("cosign", "HOLDFAST_COSIGN"),
     ("vault", "HOLDFAST_VAULT"),
     ("terraform", "HOLDFAST_TERRAFORM"),
+    ("opentofu", "HOLDFAST_OPENTOFU"),
     ("release", "HOLDFAST_RELEASE_BIN"),
 ];
 
@@ -52,6 +53,7 @@ pub(crate) const INTEROP_PROGRAMS: &[&str] = &[
     "HOLDFAST_GO",
     "HOLDFAST_KUBERNETES",
     "HOLDFAST_OIDC_PROVIDER",
+    "HOLDFAST_OPENTOFU",
     "HOLDFAST_PYTHON",
     "HOLDFAST_SEAWEEDFS",
     "HOLDFAST_TERRAFORM",

@@ -74,6 +74,7 @@ const INTEROP: &[&str] = &[
     "system sync::secrets_are_copied_to_kubernetes",
     "system ui::",
     "system vault::decisions::",
+    "system vault::encryption::",
     "system vault::routes::",
     "system vault::terraform::",
 ];

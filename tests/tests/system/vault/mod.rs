@@ -5,6 +5,7 @@ mod compare;
 mod decisions;
 mod declarations;
 mod differences;
+mod encryption;
 mod metrics;
 pub(crate) mod plan;
 mod routes;
