@@ -132,7 +132,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         Some(false) => import(fields)?,
         None if has_key => import(fields)?,
         _ => {
-            let kind = generated_type(fields)?;
+            let kind = generated_type(fields, KeyType::Rsa4096)?;
             generate(ctx, kind)?
         }
     };
@@ -149,17 +149,22 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(reply)
 }
 
-fn generated_type(fields: &Fields) -> Result<KeyType, Refusal> {
+/// The type of key that a request names. `rsa` is an RSA key without `key_bits`.
+pub(super) fn generated_type(fields: &Fields, rsa: KeyType) -> Result<KeyType, Refusal> {
     let bits = u64::try_from(fields.integer("key_bits").unwrap_or_default()).unwrap_or(1);
     let kind = fields.text("key_type").unwrap_or_default();
     match (kind, bits) {
-        ("" | "ssh-rsa" | "rsa", 0) => Ok(KeyType::Rsa4096),
+        ("" | "ssh-rsa" | "rsa", 0) => Ok(rsa),
         ("" | "ssh-rsa", bits) => key_type("rsa", bits),
         ("ssh-ed25519", _) => Ok(KeyType::Ed25519),
         ("ecdsa-sha2-nistp256", _) => Ok(KeyType::EcdsaP256),
         ("ecdsa-sha2-nistp384", _) => Ok(KeyType::EcdsaP384),
         ("ecdsa-sha2-nistp521", _) => Ok(KeyType::EcdsaP521),
-        _ => key_type(kind, bits),
+        ("rsa" | "ec" | "ed25519", _) => key_type(kind, bits),
+        _ => Err(Refusal::field(
+            "key_type",
+            "must be rsa, ec or ed25519, or ssh-rsa, ssh-ed25519, ecdsa-sha2-nistp256, -nistp384 or -nistp521",
+        )),
     }
 }
 

@@ -7,11 +7,12 @@ use super::role::{self, Role};
 use crate::support::fields::{ROLE, duration, list, map, number, secret, text};
 use crate::support::identity_template;
 use crate::support::input::text_map;
-use crate::support::new_key::{generate, key_type};
+use crate::support::new_key::generate;
 use data_encoding::{BASE64, HEXLOWER};
 use holdfast_contract::{
     Call, Context, Field, Fields, Identity, Method, Refusal, Reply, Route, join,
 };
+use holdfast_keys::KeyType;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use ssh_key::PublicKey;
@@ -52,7 +53,7 @@ static ISSUE: [Field; 9] = join(
     [
         text(
             "key_type",
-            "Type of the key: `rsa` (default), `ec` or `ed25519`.",
+            "Type of the key: `rsa` (default), `ec` or `ed25519`; also `ssh-rsa`, `ssh-ed25519`, `ecdsa-sha2-nistp256`, `-nistp384` or `-nistp521`.",
         )
         .one_of(&["rsa", "ec", "ed25519"]),
         number(
@@ -97,8 +98,7 @@ fn issue(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let fields = &call.fields;
     let kind = fields.text("key_type").filter(|kind| !kind.is_empty());
     let kind = kind.unwrap_or("rsa");
-    let bits = u64::try_from(fields.integer("key_bits").unwrap_or_default()).unwrap_or(1);
-    let key = generate(ctx, key_type(kind, bits)?)?;
+    let key = generate(ctx, authority::generated_type(fields, KeyType::Rsa2048)?)?;
     let broken = |_| Refusal::Internal("the key has no SSH form");
     let mut reply = certify(ctx, call, &role, &public_key(&key).map_err(broken)?)?;
     if let Some(data) = &mut reply.data {

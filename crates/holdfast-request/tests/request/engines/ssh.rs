@@ -421,3 +421,39 @@ async fn one_time_passwords_need_a_listed_address() {
             .await,
     );
 }
+
+#[tokio::test]
+async fn issue_accepts_the_names_of_openssh_for_key_types() {
+    let cluster = TestCluster::open().await;
+    cluster
+        .post("sys/mounts/ssh", json!({ "type": "ssh" }))
+        .await;
+    cluster
+        .post("ssh/config/ca", json!({ "key_type": "ed25519" }))
+        .await;
+    let role = json!({ "key_type": "ca", "allow_user_certificates": true, "allowed_users": "*", "default_user": "ann" });
+    cluster.post("ssh/roles/r", role).await;
+    for kind in [
+        "ssh-rsa",
+        "ssh-ed25519",
+        "ecdsa-sha2-nistp256",
+        "ecdsa-sha2-nistp384",
+        "ecdsa-sha2-nistp521",
+    ] {
+        let body = json!({ "key_type": kind, "key_bits": 2048 });
+        let data = cluster.post("ssh/issue/r", body).await.data.unwrap();
+        assert!(
+            data["signed_key"]
+                .as_str()
+                .unwrap()
+                .starts_with(&format!("{kind}-cert"))
+        );
+        assert_eq!(data["private_key_type"], kind);
+    }
+    assert!(
+        cluster
+            .write("ssh/issue/r", json!({ "key_type": "ssh-dss" }))
+            .await
+            .is_err()
+    );
+}
