@@ -15,9 +15,19 @@ use aws_lc_rs::signature::{
     EcdsaKeyPair, EcdsaSignatureFormat, EcdsaSigningAlgorithm, Ed25519KeyPair, KeyPair, RsaKeyPair,
     RsaPssSaltLength, RsaSignatureEncoding, RsaSignaturePadding,
 };
-use der::{AnyRef, Decode};
+use der::asn1::ObjectIdentifier;
+use der::{AnyRef, Decode, Tag, Tagged};
 use serde::{Deserialize, Serialize};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
+
+const RSA_PSS: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.10");
+const EC: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.2.1");
+/// What hardware security modules call Ed25519: its own identifier, that of NSS, and that of X25519, which Vault accepts.
+const ED25519_CURVES: [ObjectIdentifier; 3] = [
+    ObjectIdentifier::new_unwrap("1.3.101.112"),
+    ObjectIdentifier::new_unwrap("1.3.6.1.4.1.11591.15.1"),
+    ObjectIdentifier::new_unwrap("1.3.101.110"),
+];
 
 /// A private key. The serde representation is a storage format.
 ///
@@ -131,6 +141,35 @@ impl PrivateKey {
         }
         let pair = RsaKeyPair::from_pkcs8(der).or_else(|_| RsaKeyPair::from_der(der));
         Self::from_rsa(&pair.map_err(|_| KeyError::InvalidKey)?)
+    }
+
+    /// Like [`Self::from_der`], and also the forms in which hardware security modules export keys: RSA with the algorithm
+    /// RSASSA-PSS, whose parameters are dropped, and Ed25519 as an EC key.
+    ///
+    /// # Errors
+    /// When the key is not valid or not of a supported type.
+    pub fn from_exported_der(der: &[u8]) -> Result<Self, KeyError> {
+        Self::from_der(der).or_else(|error| Self::from_unusual_der(der).ok_or(error))
+    }
+
+    fn from_unusual_der(der: &[u8]) -> Option<Self> {
+        let members = Vec::<AnyRef<'_>>::from_der(der).ok()?;
+        let (second, third) = (members.get(1)?, members.get(2)?);
+        let (curve, key) = if second.tag() == Tag::Sequence {
+            let algorithm = second.decode_as::<Vec<ObjectIdentifier>>();
+            let (first, _) = ObjectIdentifier::from_der_partial(second.value()).ok()?;
+            match first {
+                RSA_PSS => return Self::from_rsa(&RsaKeyPair::from_der(third.value()).ok()?).ok(),
+                EC => (*algorithm.ok()?.get(1)?, third.value()),
+                curve => (curve, third.value()),
+            }
+        } else {
+            (ObjectIdentifier::from_der(third.value()).ok()?, der)
+        };
+        let members = Vec::<AnyRef<'_>>::from_der(key).ok()?;
+        let seed = members.get(1).filter(|seed| seed.tag() == Tag::OctetString);
+        let seed = seed.filter(|_| ED25519_CURVES.contains(&curve))?;
+        Self::from_ed25519_seed(seed.value().try_into().ok()?).ok()
     }
 
     /// Parses PEM with a key that [`Self::from_der`] accepts.

@@ -164,3 +164,39 @@ fn ml_dsa_signatures_verify() {
         assert!(!key_type.verify(&public, b"other", &signature));
     }
 }
+
+#[test]
+fn exported_forms_of_hardware_security_modules_are_read() {
+    let rsa = PrivateKey::from_pem(include_str!("data/rsa.pem")).unwrap();
+    let mut pss = rsa.pkcs8_der().to_vec();
+    // The last byte of the algorithm's identifier.
+    pss[19] = 10;
+    let read = PrivateKey::from_exported_der(&pss).unwrap();
+    assert_eq!(read.pkcs8_der(), rsa.pkcs8_der());
+
+    let seed = "07".repeat(32);
+    let expected = PrivateKey::from_ed25519_seed(&[7; 32]).unwrap();
+    let ec = format!("042730250201010420{seed}");
+    for (der, is_ed25519) in [
+        (
+            format!("3042020100301406072a8648ce3d020106092b06010401da470f01{ec}"),
+            true,
+        ),
+        (
+            format!("303c020100300e06072a8648ce3d020106032b6570{ec}"),
+            true,
+        ),
+        (format!("3033020100300506032b656e{ec}"), true),
+        (format!("302c0201010420{seed}a00506032b656e"), true),
+        // secp256k1, and a real X25519 key.
+        (
+            format!("303e020100301006072a8648ce3d020106052b8104000a{ec}"),
+            false,
+        ),
+        (format!("302e020100300506032b656e04220420{seed}"), false),
+    ] {
+        let read = PrivateKey::from_exported_der(&hex::decode(&der).unwrap());
+        let is_read = read.is_ok_and(|key| key.pkcs8_der() == expected.pkcs8_der());
+        assert_eq!(is_read, is_ed25519, "{der}");
+    }
+}

@@ -87,7 +87,7 @@ fn imported(
         Algorithm::Symmetric(cipher) => (length == cipher.key_bytes()).then_some(()),
         Algorithm::Hmac => (32..=512).contains(&length).then_some(()),
         Algorithm::Asymmetric(key_type) => {
-            let private = PrivateKey::from_der(&secret).ok();
+            let private = PrivateKey::from_exported_der(&secret).ok();
             let private = private.filter(|private| private.key_type() == key_type);
             let private = private.ok_or_else(|| wrong("ciphertext"))?;
             return Ok((Material::pair(private)?, length));
