@@ -132,7 +132,8 @@ impl HttpFront {
             };
             let arriving = self.bodies.read(body, class, origin.source(), deadline);
             let whole = arriving.await?;
-            incoming.body = whole.object(headers)?;
+            let ocsp = whole.ocsp_request(incoming.path.as_str());
+            incoming.body = ocsp.map_or_else(|| whole.object(headers), Ok)?;
             origin.body = whole.memory;
         } else {
             // With HTTP/2, this frees the part of an unused body that has arrived.

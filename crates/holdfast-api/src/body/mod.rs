@@ -339,14 +339,24 @@ async fn discard_to_end(mut body: Body, most: usize) -> bool {
 }
 
 impl Whole {
+    fn binary(&self) -> Map<String, Json> {
+        Map::from_iter([(BINARY_BODY.to_owned(), STANDARD.encode(&self.bytes).into())])
+    }
+
+    /// An OCSP request, whatever type the client declares. It is a DER sequence, and has the tag of an object identifier,
+    /// which neither JSON nor a form contains.
+    pub(crate) fn ocsp_request(&self, path: &str) -> Option<Map<String, Json>> {
+        let is_der = || self.bytes.starts_with(&[0x30]) && self.bytes.contains(&0x06);
+        (path.ends_with("/ocsp") && is_der()).then(|| self.binary())
+    }
+
     /// The JSON object in the body. An empty body and `null`, which Vault's CLI sends for `write -f`, are an empty
     /// object. A form is accepted only if it is declared and does not begin as JSON: `curl -d` declares every body as a
     /// form.
     pub(crate) fn object(&self, headers: &HeaderMap) -> Result<Map<String, Json>, Refusal> {
         let is = |known: &str| media_type(headers).is_some_and(|it| it.eq_ignore_ascii_case(known));
         if BINARY_BODIES.into_iter().any(is) {
-            let body = Json::from(STANDARD.encode(&self.bytes));
-            return Ok(Map::from_iter([(BINARY_BODY.to_owned(), body)]));
+            return Ok(self.binary());
         }
         let form = is("application/x-www-form-urlencoded");
         match self.bytes.trim_ascii() {

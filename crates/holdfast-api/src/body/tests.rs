@@ -197,3 +197,14 @@ fn errors_never_quote_the_body() {
         );
     }
 }
+
+#[test]
+fn ocsp_request_is_recognized_without_its_content_type() {
+    let is_request = |path: &str, bytes: &'static [u8]| {
+        let (bytes, memory) = (Bytes::from_static(bytes), Arc::default());
+        Whole { bytes, memory }.ocsp_request(path).is_some()
+    };
+    let der = &[0x30, 3, 6, 1, 0x2b];
+    assert!(is_request("pki/ocsp", der) && !is_request("kv/a", der));
+    assert!(!is_request("kv/ocsp", b"0=a") && !is_request("kv/ocsp", b"{}"));
+}
