@@ -14,8 +14,8 @@ pub use holdfast_connectors::database::plugin::Program;
 
 /// Maximum number of registered database plugins.
 const PLUGINS_MAX: usize = 64;
-/// Maximum number of registered versions of a database plugin.
-const PLUGIN_VERSIONS_MAX: usize = 16;
+/// Maximum number of registered versions of a database plugin. All of them must also fit in one record.
+const PLUGIN_VERSIONS_MAX: usize = 1_000;
 /// Maximum size of the name or the version of a database plugin in bytes.
 const NAME_BYTES_MAX: usize = 128;
 /// Maximum total size of the command, arguments and environment of a database plugin in bytes.
