@@ -1,5 +1,6 @@
 //! Keys, issuers and their defaults, also from the single CA bundle of Vault before 1.11.
 
+use super::order::Order;
 use super::{LABEL, revoked_ms, serial, urls, with_record};
 use crate::Error;
 use crate::item::Out;
@@ -44,12 +45,13 @@ pub(super) struct Issuers {
 
 pub(super) fn convert(view: &View<'_>, out: &mut Out<'_>) -> Result<Issuers, Error> {
     let mut issuers = Issuers::default();
-    for id in view.names("config/key/") {
+    let order = Order::of(view, out);
+    for id in order.keys {
         with_record(view, &format!("config/key/{id}"), out, |record, out| {
             key(id, record, out)
         })?;
     }
-    for id in view.names("config/issuer/") {
+    for id in order.issuers {
         with_record(view, &format!("config/issuer/{id}"), out, |record, out| {
             issuers.add(id, record, out)
         })?;

@@ -2,6 +2,7 @@
 
 mod acme;
 mod issuers;
+mod order;
 mod roles;
 
 use crate::Error;
@@ -272,7 +273,8 @@ mod tests {
         fn mark(&self, _: &str) {}
     }
 
-    struct Items(Vec<Item>);
+    #[derive(Default)]
+    struct Items(Vec<Item>, Vec<Remark>);
 
     impl Sink for Items {
         fn item(&mut self, item: Item) -> Result<(), Error> {
@@ -284,7 +286,38 @@ mod tests {
             panic!("{omission:?}");
         }
 
-        fn note(&mut self, _: Remark) {}
+        fn note(&mut self, note: Remark) {
+            self.1.push(note);
+        }
+    }
+
+    #[test]
+    fn issuers_and_keys_in_use_move_first() {
+        let mut records = BTreeMap::from([
+            ("config/issuers", r#"{"default":"i69"}"#),
+            ("config/keys", r#"{"default":"k50"}"#),
+            ("role/web", r#"{"issuer_ref":"name-67"}"#),
+        ]);
+        for at in 10..80 {
+            let issuer = json!({
+                "name": format!("name-{at}"), "key_id": format!("k{}", 89 - at),
+                "certificate": format!("pem-{at}\n"), "ca_chain": [format!("pem-{at}"), "pem-30"],
+            });
+            let key = r#"{"private_key_type":"ec"}"#;
+            records.insert(
+                format!("config/issuer/i{at}").leak(),
+                issuer.to_string().leak(),
+            );
+            records.insert(format!("config/key/k{at}").leak(), key);
+        }
+        let (records, mut items) = (Records(records), Items::default());
+        let mut out = Out::new(&mut items, "", "pki/");
+        issuers::convert(&View::new(&records, ""), &mut out).unwrap();
+        let keys: Vec<&str> = items.0.iter().map(|item| item.key.as_str()).collect();
+        assert_eq!(keys[..5], ["k20", "k22", "k50", "k59", "k79"]);
+        assert_eq!(keys[70..74], ["i69", "i67", "i30", "i10"]);
+        assert_eq!(keys.len(), 141);
+        assert!(items.1[0].why.contains("i69, i67, i30") && items.1[0].why.contains("k20, k22"));
     }
 
     #[test]
@@ -308,7 +341,7 @@ mod tests {
             version: String::new(),
             view: View::new(&records, ""),
         };
-        let mut items = Items(Vec::new());
+        let mut items = Items::default();
         convert(&mount, &mut Out::new(&mut items, "", "pki/")).unwrap();
         let [key, own, root, defaults, first, second, revocation, _, _] = &items.0[..] else {
             panic!("{} items", items.0.len());
