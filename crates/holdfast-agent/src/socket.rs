@@ -213,13 +213,12 @@ fn read(files: &TlsFiles) -> Result<Arc<ServerConfig>, Error> {
     let clients = match &files.client_authority {
         None => WebPkiClientVerifier::no_client_auth(),
         Some(path) => {
-            let mut roots = RootCertStore::empty();
-            roots.add_parsable_certificates(
-                CertificateDer::pem_slice_iter(&read_pem(path)?).flatten(),
-            );
-            WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(&provider))
-                .build()
-                .map_err(|_| Error::invalid("tls_client_ca_file has no certificate in PEM"))?
+            let pem = read_pem(path)?;
+            let roots = CertificateDer::pem_slice_iter(&pem).flatten();
+            let roots = roots.filter(|der| RootCertStore::empty().add(der.clone()).is_ok());
+            let verifier = holdfast_x509::ClientVerifier::requiring(roots.collect());
+            let missing = || Error::invalid("tls_client_ca_file has no certificate in PEM");
+            Arc::new(verifier.ok_or_else(missing)?)
         }
     };
     let versions: Vec<_> = files

@@ -1,6 +1,6 @@
 //! TLS of the listener: certificate and key from files, TLS 1.2 and later, HTTP/2 and HTTP/1.1 by ALPN.
 
-use holdfast_connectors::tls::ClientVerifier;
+use holdfast_connectors::tls::{ClientVerifier, certificates};
 use parking_lot::RwLock;
 use rustls::ServerConfig;
 use rustls::server::danger::ClientCertVerifier;
@@ -134,7 +134,8 @@ fn verifier(clients: &ClientCerts) -> Result<Arc<dyn ClientCertVerifier>, TlsErr
         ClientCerts::Disabled => Arc::new(NoClientAuth),
         ClientCerts::Optional => Arc::new(ClientVerifier::optional()),
         ClientCerts::Required(ca_file) => Arc::new(
-            ClientVerifier::requiring(&String::from_utf8_lossy(&read(ca_file)?))
+            certificates(&String::from_utf8_lossy(&read(ca_file)?))
+                .and_then(ClientVerifier::requiring)
                 .ok_or_else(|| TlsError::Certificate(ca_file.clone()))?,
         ),
     })

@@ -11,7 +11,7 @@ const LAYERS: [&str; 8] = [
     "connectors recipients memory keys totp types",
     // These work without the server, and all others can use them.
     "ui kubernetes agent client",
-    "cloud commit hcl os proto readiness sanitize scan template text wire workload",
+    "cloud commit hcl os proto readiness sanitize scan template text wire workload x509",
     "report check",
 ];
 /// The client must not link RocksDB or openraft, although these crates are below it.

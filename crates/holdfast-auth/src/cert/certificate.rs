@@ -34,10 +34,9 @@ impl<'a> Certificate<'a> {
             .0
             .key_usage()
             .is_ok_and(|found| found.is_none_or(|usage| usage.value.digital_signature()));
-        let clients = self
-            .0
-            .extended_key_usage()
-            .is_ok_and(|found| found.is_none_or(|usage| usage.value.client_auth));
+        let clients = self.0.extended_key_usage().is_ok_and(|found| {
+            found.is_none_or(|usage| usage.value.client_auth || usage.value.any)
+        });
         signs && clients
     }
 

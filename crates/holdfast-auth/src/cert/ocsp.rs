@@ -11,13 +11,13 @@ use base64::engine::general_purpose::STANDARD;
 use der::asn1::GeneralizedTime;
 use der::{Decode, Encode};
 use holdfast_connectors::http::Request;
+use holdfast_connectors::tls::has_signed;
 use holdfast_contract::{
     BoxFuture, Context, Field, FieldKind, Fields, Lookup, LookupError, Object, Refusal, Work,
 };
 use holdfast_keys::ocsp::{BasicResponse, CertificateId, ResponseData, SingleResponse, Status};
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
-use webpki::EndEntityCert;
 
 /// Maximum number of OCSP servers that are queried per client certificate.
 const SERVERS_MAX: usize = 8;
@@ -251,20 +251,6 @@ fn question<'a>(
         // All evaluations of a request must ask the same.
         now_s: now_s / 60 * 60,
     })))
-}
-
-/// Whether a certificate's key has signed a message.
-fn has_signed(certificate: &[u8], message: &[u8], signature: &[u8]) -> bool {
-    let der = certificate.into();
-    let Ok(signer) = EndEntityCert::try_from(&der) else {
-        return false;
-    };
-    let mut algorithms = webpki::ALL_VERIFICATION_ALGS.iter();
-    algorithms.any(|algorithm| {
-        signer
-            .verify_signature(*algorithm, message, signature)
-            .is_ok()
-    })
 }
 
 /// Asks the servers about a certificate.

@@ -6,7 +6,7 @@
 
 use super::certificate::Certificate;
 use super::role::Role;
-use holdfast_connectors::tls::anchor_of_version_1;
+use holdfast_connectors::tls::{Purpose, anchor_of};
 use rustls_pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use serde::{Deserialize, Serialize};
 use std::cell::Cell;
@@ -108,12 +108,6 @@ impl Check<'_> {
             }
         }
         let time = UnixTime::since_unix_epoch(Duration::from_millis(self.now_ms));
-        let Ok(client) = EndEntityCert::try_from(client) else {
-            let mut usable = others.to_vec();
-            usable.retain(|der| self.is_authority(der));
-            let anchor = anchor_of_version_1(client, &usable, &roots, time)?;
-            return owners.get(anchor).copied();
-        };
         let found = Cell::new(None);
         let accept = |path: &VerifiedPath<'_>| {
             let mut between = path.intermediate_certificates();
@@ -124,16 +118,25 @@ impl Check<'_> {
             found.set(owner);
             Ok(())
         };
-        let verified = client.verify_for_usage(
-            webpki::ALL_VERIFICATION_ALGS,
-            &anchors,
-            others,
-            time,
-            KeyUsage::client_auth(),
-            None,
-            Some(&accept),
-        );
-        verified.ok()?;
+        let verified = EndEntityCert::try_from(client).and_then(|client| {
+            let (algorithms, usage) = (webpki::ALL_VERIFICATION_ALGS, KeyUsage::client_auth());
+            client
+                .verify_for_usage(
+                    algorithms,
+                    &anchors,
+                    others,
+                    time,
+                    usage,
+                    None,
+                    Some(&accept),
+                )
+                .map(drop)
+        });
+        if verified.is_err() {
+            let mut usable = others.to_vec();
+            usable.retain(|der| self.is_authority(der));
+            found.set(anchor_of(client, &usable, &roots, Purpose::Client, time));
+        }
         owners.get(found.get()?).copied()
     }
 }

@@ -11,6 +11,7 @@ use aes::Aes128Enc;
 use aes::cipher::{Array, BlockCipherEncrypt, KeyInit};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use holdfast_connectors::tls::{Purpose, anchor_of};
 use holdfast_contract::{Call, Context, MountHmac, Refusal, Reply};
 use holdfast_keys::{Hash, PublicKey};
 use rustls_pki_types::{CertificateDer, TrustAnchor, UnixTime};
@@ -39,7 +40,7 @@ const SHA256: [u8; 2] = [0x00, 0x0b];
 /// An uncompressed point on P-256.
 const POINT_BYTES: usize = 65;
 /// Usage of endorsement certificates (2.23.133.8.1).
-const ENDORSEMENT: KeyUsage = KeyUsage::required_if_present(&[0x67, 0x81, 0x05, 0x08, 0x01]);
+const ENDORSEMENT: &[u8] = &[0x67, 0x81, 0x05, 0x08, 0x01];
 /// How files of tpm2-tools begin: a constant and the version.
 const FILE_HEADER: [u8; 8] = [0xba, 0xdc, 0xc0, 0xde, 0, 0, 0, 1];
 
@@ -92,7 +93,6 @@ pub(super) fn challenge(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Ref
 /// The RSA key in an endorsement certificate, if one of the authorities has issued it.
 fn endorsed_key(authorities: &[Vec<u8>], certificate: &[u8], now_s: u64) -> Option<PublicKey> {
     let der = CertificateDer::from(certificate);
-    let endorsement = EndEntityCert::try_from(&der).ok()?;
     let authorities: Vec<CertificateDer<'_>> = authorities
         .iter()
         .map(|der| CertificateDer::from(der.as_slice()))
@@ -103,9 +103,20 @@ fn endorsed_key(authorities: &[Vec<u8>], certificate: &[u8], now_s: u64) -> Opti
         .collect();
     let time = UnixTime::since_unix_epoch(Duration::from_secs(now_s));
     let algorithms = webpki::ALL_VERIFICATION_ALGS;
-    let verified =
-        endorsement.verify_for_usage(algorithms, &anchors, &[], time, ENDORSEMENT, None, None);
-    verified.ok()?;
+    let usage = KeyUsage::required_if_present(ENDORSEMENT);
+    let verified = EndEntityCert::try_from(&der).and_then(|endorsement| {
+        let path = endorsement.verify_for_usage(algorithms, &anchors, &[], time, usage, None, None);
+        path.map(drop)
+    });
+    if verified.is_err() {
+        anchor_of(
+            certificate,
+            &[],
+            &authorities,
+            Purpose::Other(ENDORSEMENT),
+            time,
+        )?;
+    }
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     let key = PublicKey::from_spki_der(parsed.public_key().raw).ok()?;
     key.rsa_pkcs1().is_ok().then_some(key)

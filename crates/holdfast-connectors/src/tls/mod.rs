@@ -1,20 +1,15 @@
 //! TLS of connections to directories and databases, and of HTTPS with configured CA certificates. It also
 //! verifies the certificates of clients, by the same rules.
 
-mod clients;
-mod home_made;
-
-pub use clients::{ClientVerifier, anchor_of_version_1};
+pub use holdfast_x509::{ClientVerifier, Purpose, anchor_of, has_signed};
 
 use holdfast_keys::pem_normalized;
-use home_made::{Chain, Side};
+use holdfast_x509::{Chain, public_key, reconsider, verify_tls12};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{
-    CertificateDer, PrivateKeyDer, ServerName, SubjectPublicKeyInfoDer, UnixTime,
-};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{
@@ -77,36 +72,15 @@ pub(crate) fn client(
     Some(builder.with_client_cert_resolver(Arc::new(identity)))
 }
 
-fn certificates(pem: &str) -> Option<Vec<CertificateDer<'static>>> {
+/// The certificates in a PEM text. `None` if it is malformed.
+#[must_use]
+pub fn certificates(pem: &str) -> Option<Vec<CertificateDer<'static>>> {
     let pem = pem_normalized(pem);
     let all = CertificateDer::pem_slice_iter(pem.as_bytes());
     all.collect::<Result<_, _>>().ok()
 }
 
-fn public_key(certificate: &CertificateDer<'_>) -> Result<SubjectPublicKeyInfoDer<'static>, Error> {
-    match ParsedCertificate::try_from(certificate) {
-        Ok(parsed) => Ok(parsed.subject_public_key_info()),
-        Err(error) => home_made::public_key(certificate).ok_or(error),
-    }
-}
-
-fn verify_tls12(
-    message: &[u8],
-    certificate: &CertificateDer<'_>,
-    signature: &DigitallySignedStruct,
-    algorithms: &WebPkiSupportedAlgorithms,
-) -> Result<HandshakeSignatureValid, Error> {
-    let key = public_key(certificate)?;
-    let mapping = algorithms.mapping.iter();
-    let named = mapping.filter(|(scheme, _)| *scheme == signature.scheme);
-    let named = named.flat_map(|(_, algorithms)| algorithms.iter().copied());
-    if home_made::is_signature(&key, named, message, signature.signature()) {
-        return Ok(HandshakeSignatureValid::assertion());
-    }
-    Err(CertificateError::BadSignature.into())
-}
-
-/// Applies the rules of the Web PKI, and those of `home_made.rs` to what they refuse.
+/// Applies the rules of the Web PKI, and those of [`Chain`] to what they refuse.
 #[derive(Debug)]
 struct Verifier {
     verify: Verify,
@@ -158,15 +132,16 @@ impl ServerCertVerifier for Verifier {
             Err(error) => Err(error.clone()),
         };
         let chain = Chain::parse(certificate, intermediates, &self.configured);
-        match &chain {
-            Some(chain) if trusted.is_err() && chain.is_home_made() => {
-                chain.verify(Side::Server, now, all)?;
-            }
-            _ => trusted?,
+        let chain = chain.as_ref();
+        if let Err(error) = trusted {
+            reconsider(error, chain, Purpose::Server, now, &self.algorithms)?;
         }
         if self.verify == Verify::Full && !chain.is_some_and(|chain| chain.has_common_name(name)) {
-            let parsed = parsed.map_err(|_| CertificateError::NotValidForName)?;
-            verify_server_name(&parsed, name)?;
+            match parsed {
+                Ok(parsed) => verify_server_name(&parsed, name)?,
+                Err(_) if chain.is_some_and(|chain| chain.has_alternative_name(name)) => {}
+                Err(_) => return Err(CertificateError::NotValidForName.into()),
+            }
         }
         Ok(ServerCertVerified::assertion())
     }

@@ -418,3 +418,28 @@ async fn role_restricts_organizations_and_alias_metadata_can_be_turned_off() {
         assert_eq!(alias["custom_metadata"], json!({ "a": "b" }));
     }
 }
+
+#[tokio::test]
+async fn uri_constraints_and_any_usage_are_evaluated() {
+    let cluster = open().await;
+    let root = authority("root");
+    let mut between = authority_params("intermediate", 2);
+    let permitted = [&[0x30, 12, 0xa0, 10, 0x30, 8, 0x86, 6][..], b"a.test"].concat();
+    let constraint = rcgen::CustomExtension::from_oid_content(&[2, 5, 29, 30], permitted);
+    between.custom_extensions.push(constraint);
+    let between = CertifiedIssuer::signed_by(between, KeyPair::generate().unwrap(), &root).unwrap();
+    role(&cluster, "web", json!({}), &root.pem()).await;
+    let chain = |uri: &str| {
+        let mut client = params("web", 3);
+        client.subject_alt_names = vec![rcgen::SanType::URI(uri.try_into().unwrap())];
+        client.extended_key_usages = vec![ExtendedKeyUsagePurpose::Any];
+        vec![
+            issue(&between, &client).der().to_vec(),
+            between.der().to_vec(),
+        ]
+    };
+    expect_ok(login(&cluster, &chain("spiffe://a.test/web"), "").await);
+    expect_rejected(login(&cluster, &chain("spiffe://b.test/web"), "").await);
+    revoke(&cluster, &root, 2).await;
+    expect_rejected(login(&cluster, &chain("spiffe://a.test/web"), "").await);
+}

@@ -1,34 +1,41 @@
-//! Certificates that OpenSSL accepts and the rules of the Web PKI do not: X.509
-//! version 1, the CA flag on the peer's own certificate, and a host name only in the common name.
-//! The usual `openssl` commands make all three.
+//! Certificates that OpenSSL or Vault accept and webpki does not. The usual `openssl` commands make X.509 version 1, the
+//! CA flag on the peer's own certificate, and a host name only in the common name. Private CAs use all types of name
+//! constraints, critical policy extensions and `anyExtendedKeyUsage`.
 //!
-//! These rules apply only with configured CA certificates, never with those of the operating system.
-//! They do not evaluate name constraints, so they refuse a chain that has any.
+//! These rules apply only with configured CA certificates, never with those of the operating system. They validate the
+//! whole path, and rely on no check of webpki.
 
+use super::{name_constraints, policies};
 use rustls::CertificateError;
 use rustls::pki_types::{
     CertificateDer, ServerName, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime,
 };
+use std::net::IpAddr;
 use webpki::RawPublicKeyEntity;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{ExtendedKeyUsage, GeneralName, ParsedExtension};
 use x509_parser::x509::X509Version;
 
-/// Maximum number of CA certificates that a peer may send with a certificate that
-/// has X.509 version 1, the CA flag, or no subject alternative name.
-const INTERMEDIATES_MAX: usize = 4;
+/// Maximum number of CA certificates that a peer may send with a certificate that the Web PKI's rules refuse.
+const INTERMEDIATES_MAX: usize = 7;
+/// Maximum number of signatures that are verified in the search for a peer's trusted CA.
+const SIGNATURES_MAX: usize = 32;
 
 type Algorithms<'a> = &'a [&'a dyn SignatureVerificationAlgorithm];
 
-/// Which end of a connection presents a chain.
+/// What a chain is presented for.
 #[derive(Clone, Copy)]
-pub(super) enum Side {
+pub enum Purpose {
+    /// A TLS server.
     Server,
+    /// A TLS client.
     Client,
+    /// The extended key usage with this encoded object identifier.
+    Other(&'static [u8]),
 }
 
 /// The certificates of a peer, and those that are trusted.
-pub(super) struct Chain<'a> {
+pub struct Chain<'a> {
     leaf: X509Certificate<'a>,
     sent: Vec<X509Certificate<'a>>,
     configured: Vec<X509Certificate<'a>>,
@@ -36,7 +43,8 @@ pub(super) struct Chain<'a> {
 
 impl<'a> Chain<'a> {
     /// `None` if these rules cannot apply.
-    pub(super) fn parse(
+    #[must_use]
+    pub fn parse(
         leaf: &'a [u8],
         sent: &'a [CertificateDer<'_>],
         configured: &'a [CertificateDer<'_>],
@@ -51,13 +59,13 @@ impl<'a> Chain<'a> {
         })
     }
 
-    /// Whether [`Self::verify`] decides about a certificate that the Web PKI's rules refuse.
+    /// Whether the error of [`Self::verify`] says more than that of webpki.
     pub(super) fn is_home_made(&self) -> bool {
-        self.is_version_1() || self.leaf.is_ca() || self.pinned().is_some()
+        self.leaf.version() == X509Version::V1 || !self.is_end_entity()
     }
 
-    pub(super) fn is_version_1(&self) -> bool {
-        self.leaf.version() == X509Version::V1
+    pub(super) fn is_end_entity(&self) -> bool {
+        !self.leaf.is_ca() && self.pinned().is_none()
     }
 
     fn pinned(&self) -> Option<usize> {
@@ -68,11 +76,11 @@ impl<'a> Chain<'a> {
     /// Checks everything but the host name. Returns the position of the trust anchor among the configured certificates.
     pub(super) fn verify(
         &self,
-        side: Side,
+        purpose: Purpose,
         now: UnixTime,
         algorithms: Algorithms<'_>,
     ) -> Result<usize, CertificateError> {
-        check(&self.leaf, side, now)?;
+        check(&self.leaf, purpose, now)?;
         let usage = self.leaf.key_usage();
         let usage = usage.map_err(|_| CertificateError::BadEncoding)?;
         if usage.is_some_and(|it| !it.value.digital_signature() && !it.value.key_encipherment()) {
@@ -81,29 +89,36 @@ impl<'a> Chain<'a> {
         if let Some(anchor) = self.pinned() {
             return Ok(anchor);
         }
-        let mut current = &self.leaf;
-        for below in 0..=self.sent.len() {
-            let is_issuer = |ca: &X509Certificate<'_>| {
-                ca.subject().as_raw() == current.issuer().as_raw()
-                    && may_issue(ca, below)
-                    && check(ca, side, now).is_ok()
-                    && has_signed(ca, current, algorithms)
-            };
-            let mut roots = self.configured.iter();
-            if let Some(anchor) =
-                roots.position(|ca| (ca.is_ca() || is_old_root(ca)) && is_issuer(ca))
-            {
-                return Ok(anchor);
-            }
-            let issuer = self.sent.iter().find(|ca| ca.is_ca() && is_issuer(ca));
-            current = issuer.ok_or(CertificateError::UnknownIssuer)?;
-        }
-        Err(CertificateError::UnknownIssuer)
+        let mut search = Search {
+            chain: self,
+            purpose,
+            now,
+            algorithms,
+            signatures_left: SIGNATURES_MAX,
+        };
+        let anchor = search.anchor(&mut vec![&self.leaf]);
+        anchor.ok_or(CertificateError::UnknownIssuer)
+    }
+
+    /// Whether a subject alternative name is that of the host, for certificates that webpki cannot parse.
+    #[must_use]
+    pub fn has_alternative_name(&self, host: &ServerName<'_>) -> bool {
+        let is_host = |name: &GeneralName<'_>| match (name, host) {
+            (GeneralName::DNSName(name), ServerName::DnsName(_)) => is_name_of(name, host),
+            (GeneralName::IPAddress(bytes), ServerName::IpAddress(ip)) => match IpAddr::from(*ip) {
+                IpAddr::V4(ip) => ip.octets() == **bytes,
+                IpAddr::V6(ip) => ip.octets() == **bytes,
+            },
+            _ => false,
+        };
+        let names = self.leaf.subject_alternative_name();
+        matches!(names, Ok(Some(names)) if names.value.general_names.iter().any(is_host))
     }
 
     /// Whether the common name is that of the host. As in libpq, it counts only if no subject
     /// alternative name has the host's type.
-    pub(super) fn has_common_name(&self, host: &ServerName<'_>) -> bool {
+    #[must_use]
+    pub fn has_common_name(&self, host: &ServerName<'_>) -> bool {
         let is_dns = matches!(host, ServerName::DnsName(_));
         let has_type = |name: &GeneralName<'_>| match name {
             GeneralName::DNSName(_) => is_dns,
@@ -121,14 +136,63 @@ impl<'a> Chain<'a> {
             return false;
         }
         let first = self.leaf.subject().iter_common_name().next();
-        let Some(name) = first.and_then(|name| name.as_str().ok()) else {
+        first.is_some_and(|name| name.as_str().is_ok_and(|name| is_name_of(name, host)))
+    }
+}
+
+fn is_name_of(name: &str, host: &ServerName<'_>) -> bool {
+    let is_dns = matches!(host, ServerName::DnsName(_));
+    let host = host.to_str();
+    match (name.strip_prefix("*."), host.split_once('.')) {
+        (Some(domain), Some((_, parent))) => is_dns && domain.eq_ignore_ascii_case(parent),
+        _ => name.eq_ignore_ascii_case(&host),
+    }
+}
+
+/// Tries all paths, because a cross-signed CA can have other constraints on each.
+struct Search<'c, 'a> {
+    chain: &'c Chain<'a>,
+    purpose: Purpose,
+    now: UnixTime,
+    algorithms: Algorithms<'c>,
+    signatures_left: usize,
+}
+
+impl<'c, 'a> Search<'c, 'a> {
+    /// The position of a configured certificate that completes a path, which begins with the peer's certificate.
+    fn anchor(&mut self, path: &mut Vec<&'c X509Certificate<'a>>) -> Option<usize> {
+        let chain = self.chain;
+        for (at, ca) in chain.configured.iter().enumerate() {
+            if (ca.is_ca() || is_old_root(ca))
+                && self.extends(path, ca)
+                && policies::hold(path)
+                && name_constraints::hold(&[path.as_slice(), &[ca]].concat())
+            {
+                return Some(at);
+            }
+        }
+        for ca in &chain.sent {
+            let is_new = path.iter().all(|below| below.as_raw() != ca.as_raw());
+            if ca.is_ca() && is_new && self.extends(path, ca) {
+                path.push(ca);
+                if let Some(anchor) = self.anchor(path) {
+                    return Some(anchor);
+                }
+                path.pop();
+            }
+        }
+        None
+    }
+
+    fn extends(&mut self, path: &[&X509Certificate<'_>], ca: &X509Certificate<'_>) -> bool {
+        let Some(last) = path.last().filter(|_| self.signatures_left > 0) else {
             return false;
         };
-        let host = host.to_str();
-        match (name.strip_prefix("*."), host.split_once('.')) {
-            (Some(domain), Some((_, parent))) => is_dns && domain.eq_ignore_ascii_case(parent),
-            _ => name.eq_ignore_ascii_case(&host),
-        }
+        let is_candidate = ca.subject().as_raw() == last.issuer().as_raw()
+            && may_issue(ca, path.len() - 1)
+            && check(ca, self.purpose, self.now).is_ok();
+        self.signatures_left -= usize::from(is_candidate);
+        is_candidate && has_signed(ca, last, self.algorithms)
     }
 }
 
@@ -150,7 +214,7 @@ pub(super) fn public_key(der: &[u8]) -> Option<SubjectPublicKeyInfoDer<'static>>
 /// What every certificate of a chain must meet.
 fn check(
     certificate: &X509Certificate<'_>,
-    side: Side,
+    purpose: Purpose,
     now: UnixTime,
 ) -> Result<(), CertificateError> {
     let now_s = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
@@ -160,20 +224,30 @@ fn check(
     if now_s > certificate.validity().not_after.timestamp() {
         return Err(CertificateError::Expired);
     }
-    let allows = |usage: &ExtendedKeyUsage<'_>| match side {
-        Side::Server => usage.server_auth,
-        Side::Client => usage.client_auth,
+    let allows = |usage: &ExtendedKeyUsage<'_>| match purpose {
+        Purpose::Server => usage.server_auth,
+        Purpose::Client => usage.client_auth,
+        Purpose::Other(oid) => usage.other.iter().any(|other| other.as_bytes() == oid),
     };
+    let is_repeated = certificate.extensions_map().is_err();
+    if is_repeated || certificate.signature_algorithm != certificate.tbs_certificate.signature {
+        return Err(CertificateError::BadEncoding);
+    }
     for extension in certificate.extensions() {
         let is_handled = match extension.parsed_extension() {
-            ParsedExtension::ExtendedKeyUsage(usage) if !allows(usage) => {
+            ParsedExtension::ExtendedKeyUsage(usage) if !usage.any && !allows(usage) => {
                 return Err(CertificateError::InvalidPurpose);
             }
             ParsedExtension::BasicConstraints(_)
             | ParsedExtension::ExtendedKeyUsage(_)
+            | ParsedExtension::CertificatePolicies(_)
+            | ParsedExtension::InhibitAnyPolicy(_)
             | ParsedExtension::KeyUsage(_)
+            | ParsedExtension::NameConstraints(_)
+            | ParsedExtension::PolicyConstraints(_)
+            | ParsedExtension::PolicyMappings(_)
             | ParsedExtension::SubjectAlternativeName(_) => true,
-            ParsedExtension::NameConstraints(_) | ParsedExtension::ParseError { .. } => false,
+            ParsedExtension::ParseError { .. } => false,
             _ => !extension.critical,
         };
         if !is_handled {

@@ -1,7 +1,7 @@
-//! Verifies client certificates, including those of X.509 version 1, which rustls cannot parse.
+//! Verifies client certificates, including those that webpki refuses although they are valid.
 
-use super::home_made::{Chain, Side};
-use super::{certificates, public_key, verify_tls12};
+use super::chain::{Chain, Purpose, is_signature};
+use super::{public_key, reconsider, verify_tls12};
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, UnixTime};
@@ -10,18 +10,27 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, RootCertStore, SignatureScheme};
 use std::sync::Arc;
 
-/// The position of the trusted CA to which a client's chain leads, if it is valid and the client's certificate has version 1.
+/// The position of the trusted CA to which a valid chain leads, for a certificate that webpki refuses and that is no CA's.
 #[must_use]
-pub fn anchor_of_version_1(
-    client: &[u8],
+pub fn anchor_of(
+    certificate: &[u8],
     intermediates: &[CertificateDer<'_>],
     trusted: &[CertificateDer<'_>],
+    purpose: Purpose,
     now: UnixTime,
 ) -> Option<usize> {
-    let chain = Chain::parse(client, intermediates, trusted).filter(Chain::is_version_1)?;
+    let chain = Chain::parse(certificate, intermediates, trusted).filter(Chain::is_end_entity)?;
     chain
-        .verify(Side::Client, now, webpki::ALL_VERIFICATION_ALGS)
+        .verify(purpose, now, webpki::ALL_VERIFICATION_ALGS)
         .ok()
+}
+
+/// Whether the key in a certificate has signed a message.
+#[must_use]
+pub fn has_signed(certificate: &[u8], message: &[u8], signature: &[u8]) -> bool {
+    let algorithms = webpki::ALL_VERIFICATION_ALGS.iter().copied();
+    public_key(&certificate.into())
+        .is_ok_and(|key| is_signature(&key, algorithms, message, signature))
 }
 
 /// Decides which clients complete a handshake. A client that sends a certificate must always have its key.
@@ -45,8 +54,7 @@ impl ClientVerifier {
 
     /// Requires a certificate from one of these CAs. `None` if there is no CA, or one is malformed.
     #[must_use]
-    pub fn requiring(ca_pem: &str) -> Option<Self> {
-        let configured = certificates(ca_pem)?;
+    pub fn requiring(configured: Vec<CertificateDer<'static>>) -> Option<Self> {
         let mut roots = RootCertStore::empty();
         for der in &configured {
             roots.add(der.clone()).ok()?;
@@ -81,10 +89,14 @@ impl ClientCertVerifier for ClientVerifier {
         if let Some(web_pki) = &self.required
             && let Err(error) = web_pki.verify_client_cert(certificate, intermediates, now)
         {
-            Chain::parse(certificate, intermediates, &self.configured)
-                .filter(Chain::is_home_made)
-                .ok_or(error)?
-                .verify(Side::Client, now, self.algorithms.all)?;
+            let chain = Chain::parse(certificate, intermediates, &self.configured);
+            reconsider(
+                error,
+                chain.as_ref(),
+                Purpose::Client,
+                now,
+                &self.algorithms,
+            )?;
         }
         Ok(ClientCertVerified::assertion())
     }
