@@ -1,9 +1,9 @@
 //! Names in certificates, and the check whether a role allows them.
 //!
 //! Every name that a certificate contains passes through [`Names`], whether it comes from a field or from a client's
-//! request for a certificate. Names keep their case, and are normalised to be compared. A form that some client could read
-//! differently is refused: a host name that ends in a dot or in a number, a URI with a user name, a wildcard in an
-//! unusual place.
+//! request for a certificate. Names keep their case, and are normalised to be compared. A host name loses its final
+//! dot, and an address among host names becomes an IP SAN. A form that some client could read differently is refused: a
+//! host name that ends in a number, a URI with a user name, a wildcard in an unusual place.
 
 use super::role::Role;
 use crate::support::identity_template;
@@ -78,6 +78,23 @@ pub(super) fn host(text: &str, strict: bool) -> Option<String> {
     valid.then_some(name)
 }
 
+/// A host name as certificates have it (RFC 5280, section 4.2.1.6).
+pub(super) fn without_final_dot(text: &str) -> &str {
+    text.strip_suffix('.').unwrap_or(text)
+}
+
+/// A name for an error. Certificates are public, but what cannot be a name may have been pasted by mistake.
+fn quoted(name: &str) -> String {
+    if name.len() > 256 || name.contains('\n') || name.contains(':') && name.contains('@') {
+        return format!("a name of {} bytes", name.len());
+    }
+    format!("{name:?}")
+}
+
+fn invalid(field: &str, what: &str, name: &str) -> Refusal {
+    Refusal::field(field, &format!("{what}: {}", quoted(name)))
+}
+
 /// Normalises an email address.
 pub(super) fn email(text: &str) -> Option<String> {
     let (user, domain) = text.split_once('@')?;
@@ -129,7 +146,7 @@ fn uri_matches(pattern: &str, uri: &str) -> bool {
 }
 
 impl Names {
-    /// Adds a host name or email address, as in the field `alt_names`.
+    /// Adds a host name, IP address or email address, as in the field `alt_names`.
     pub(super) fn add_text(
         &mut self,
         field: &str,
@@ -139,27 +156,37 @@ impl Names {
         let text = text.trim();
         if text.contains('@') {
             let what = "an email address is not valid";
-            let found = email(text).ok_or_else(|| Refusal::field(field, what))?;
+            let found = email(text).ok_or_else(|| invalid(field, what, text))?;
             add(&mut self.emails, as_written(text, found));
-        } else {
-            let what = "a host name is not valid; IP addresses belong into ip_sans";
-            let found = host(text, strict).ok_or_else(|| Refusal::field(field, what))?;
-            add(&mut self.dns, as_written(text, found));
+            return Ok(());
         }
+        self.add_host(field, text, strict)
+    }
+
+    /// Clients look for an address only among the IP SANs.
+    fn add_host(&mut self, field: &str, text: &str, strict: bool) -> Result<(), Refusal> {
+        if let Ok(ip) = text.parse::<IpAddr>() {
+            add(&mut self.ips, ip);
+            return Ok(());
+        }
+        let name = without_final_dot(text);
+        let found = host(name, strict);
+        let found = found.ok_or_else(|| invalid(field, "a host name is not valid", text))?;
+        add(&mut self.dns, as_written(name, found));
         Ok(())
     }
 
     pub(super) fn add_ip(&mut self, text: &str) -> Result<(), Refusal> {
         let found = text.trim().parse::<IpAddr>();
         let what = "contains something that is not an IP address";
-        let found = found.map_err(|_| Refusal::field("ip_sans", what))?;
+        let found = found.map_err(|_| invalid("ip_sans", what, text))?;
         add(&mut self.ips, found);
         Ok(())
     }
 
     pub(super) fn add_uri(&mut self, text: &str) -> Result<(), Refusal> {
         let what = "a URI is not valid, not in normal form, or contains a user name";
-        let found = uri(text.trim()).ok_or_else(|| Refusal::field("uri_sans", what))?;
+        let found = uri(text.trim()).ok_or_else(|| invalid("uri_sans", what, text))?;
         add(&mut self.uris, found);
         Ok(())
     }
@@ -180,14 +207,10 @@ impl Names {
     ) -> Result<(), Refusal> {
         for name in &names.0 {
             match name {
-                GeneralName::DnsName(text) => {
-                    let what = "a host name is not valid";
-                    host(text.as_str(), strict).ok_or_else(|| Refusal::field("csr", what))?;
-                    add(&mut self.dns, text.as_str().to_owned());
-                }
+                GeneralName::DnsName(text) => self.add_host("csr", text.as_str(), strict)?,
                 GeneralName::Rfc822Name(text) => {
                     let what = "an email address is not valid";
-                    email(text.as_str()).ok_or_else(|| Refusal::field("csr", what))?;
+                    email(text.as_str()).ok_or_else(|| invalid("csr", what, text.as_str()))?;
                     add(&mut self.emails, text.as_str().to_owned());
                 }
                 GeneralName::UniformResourceIdentifier(text) => self.add_uri(text.as_str())?,
@@ -290,9 +313,10 @@ impl<'a> Rules<'a> {
 
     /// Checks all names.
     pub(super) fn check(&self, names: &Names) -> Result<(), Refusal> {
-        let refuse = |what: &str| {
+        let refuse = |what: &str, name: &str| {
+            let name = quoted(name);
             let text = format!(
-                "the role does not allow one of the requested {what} (subject alternate name not allowed by this role)"
+                "the role does not allow one of the requested {what} (subject alternate name not allowed by this role): {name}"
             );
             Err(Refusal::Invalid(text))
         };
@@ -300,25 +324,23 @@ impl<'a> Rules<'a> {
             let text = format!("a certificate has at most {NAMES_MAX} names");
             return Err(Refusal::Invalid(text));
         }
-        if !names.dns.iter().all(|name| self.allows_host(name)) {
-            return refuse("host names");
+        if let Some(name) = names.dns.iter().find(|name| !self.allows_host(name)) {
+            return refuse("host names", name);
         }
-        if !names.emails.iter().all(|name| self.allows_email(name)) {
-            return refuse("email addresses");
+        if let Some(name) = names.emails.iter().find(|name| !self.allows_email(name)) {
+            return refuse("email addresses", name);
         }
-        if !names.ips.iter().all(|ip| self.allows_ip(*ip)) {
-            return refuse("IP addresses");
+        if let Some(ip) = names.ips.iter().find(|ip| !self.allows_ip(**ip)) {
+            let what = "IP addresses, by its allow_ip_sans or allowed_ip_sans_cidr";
+            return refuse(what, &ip.to_string());
         }
         let allows = |uri: &String| self.uris.iter().any(|rule| uri_matches(rule, uri));
-        if !names.uris.iter().all(allows) {
-            return refuse("URIs");
+        if let Some(uri) = names.uris.iter().find(|uri| !allows(uri)) {
+            return refuse("URIs", uri);
         }
-        if !names
-            .others
-            .iter()
-            .all(|(oid, value)| self.allows_other(oid, value))
-        {
-            return refuse("other names");
+        let mut others = names.others.iter();
+        if let Some((oid, _)) = others.find(|(oid, value)| !self.allows_other(oid, value)) {
+            return refuse("other names", oid);
         }
         Ok(())
     }
@@ -382,16 +404,14 @@ impl<'a> Rules<'a> {
         text: &str,
         add_it: bool,
     ) -> Result<(), Refusal> {
-        let refuse = |what: &str| Err(Refusal::field("common_name", what));
+        let refuse = |what: &str| Err(invalid("common_name", what, text));
         if text.len() > 256 || text.chars().any(char::is_control) {
             return refuse("is too long or has control characters");
         }
         let role = self.role;
         let validations = |kind: &str| role.cn_validations.iter().any(|known| known == kind);
         let mut own = Names::default();
-        if let Ok(ip) = text.parse::<IpAddr>() {
-            own.ips.push(ip);
-        } else if own
+        if own
             .add_text("common_name", text, role.enforce_hostnames)
             .is_err()
         {

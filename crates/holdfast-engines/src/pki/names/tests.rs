@@ -36,13 +36,18 @@ fn subdomains_are_not_confused_with_similar_names() {
         "*.example.com",
         "*.a.example.com",
         "u@a.example.com",
+        "a.example.com.",
+        "*.example.com.",
     ] {
         assert!(allows(&role, name), "{name}");
     }
     for name in [
         "example.com",
         "evilexample.com",
-        "a.example.com.",
+        "example.com.",
+        "a.example.com..",
+        "evil.org.",
+        "10.0.0.1.",
         "a.example.com.evil.org",
         ".example.com",
         "a..example.com",
@@ -57,7 +62,6 @@ fn subdomains_are_not_confused_with_similar_names() {
         "a example.com",
         "evil.org/a.example.com",
         "evil.org,a.example.com",
-        "10.0.0.1",
         "127.1",
         "u@*.example.com",
     ] {
@@ -190,4 +194,37 @@ fn role_lists_names_that_are_not_host_names() {
     }
     role.enforce_hostnames = true;
     assert!(!accepts(&role, "system:node:a") && accepts(&role, "4711"));
+}
+
+#[test]
+fn names_are_normalized_before_the_role_checks_them() {
+    let texts = ["*.ingress.consul.", "*.ingress.consul", "127.0.0.1", "::1"];
+    let dns = |text: &&str| GeneralName::DnsName(Ia5String::new(text).unwrap());
+    let (mut requested, mut given) = (Names::default(), Names::default());
+    let list = SubjectAltName(texts.iter().map(dns).collect());
+    requested.add_requested(&list, true).unwrap();
+    for text in texts {
+        given.add_text("alt_names", text, true).unwrap();
+    }
+    assert_eq!(requested, given);
+    assert_eq!(given.dns, ["*.ingress.consul"]);
+    assert_eq!(given.ips.len(), 2);
+
+    let mut role = role(&["consul"]);
+    role.allow_subdomains = true;
+    let error = |role: &Role| rules(role).check(&given).err().map(|why| why.to_string());
+    assert_eq!(error(&role), None);
+    role.allowed_ip_sans_cidr = vec!["127.0.0.0/8".to_owned()];
+    assert!(error(&role).unwrap().ends_with("\"::1\""));
+    role.allow_wildcard_certificates = false;
+    assert!(error(&role).unwrap().ends_with("\"*.ingress.consul\""));
+
+    let (rules, mut names) = (rules(&role), Names::default());
+    rules.common_name(&mut names, "a.consul.", true).unwrap();
+    assert_eq!(names.dns, ["a.consul"]);
+    assert!(rules.common_name(&mut names, "a.org.", true).is_err());
+    let shown = names.add_text("alt_names", "a..b", true).unwrap_err();
+    assert!(shown.to_string().ends_with("\"a..b\""));
+    let hidden = names.add_uri("https://ann:hunter2@a/").unwrap_err();
+    assert!(!hidden.to_string().contains("hunter2"));
 }

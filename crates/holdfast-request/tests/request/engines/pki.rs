@@ -176,10 +176,9 @@ async fn role_limits_names_keys_and_times() {
     ] {
         let refused = expect_refusal(node.call(token, Write, "pki/issue/web", body.clone()).await);
         let shown = refused.to_string();
-        assert!(
-            matches!(refused, Refusal::Invalid(_)) && !shown.contains("evil"),
-            "{body}: {shown}"
-        );
+        assert!(matches!(refused, Refusal::Invalid(_)), "{body}: {shown}");
+        let has_name = body.to_string().contains("evil.org");
+        assert_eq!(shown.ends_with("evil.org\""), has_name, "{body}: {shown}");
     }
 
     // The names in a client's own request are checked too.
