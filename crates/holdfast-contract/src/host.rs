@@ -55,6 +55,8 @@ pub trait Host {
     fn create_user_anchor(&mut self, alias: &str) -> Result<(), Refusal>;
     /// Only for auth methods: revokes those tokens.
     fn revoke_user_tokens(&mut self, alias: &str) -> Result<(), Refusal>;
+    /// Only for auth methods: whether the entity with this alias is enabled. `None` if there is no such entity.
+    fn is_user_enabled(&mut self, alias: &str) -> Result<Option<bool>, Refusal>;
     /// Only for auth methods: updates a user's external groups at a renewal.
     fn update_groups(&mut self, alias: &str, groups: &[String]) -> Result<(), Refusal>;
 }

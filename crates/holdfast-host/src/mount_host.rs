@@ -110,6 +110,11 @@ impl Host for MountHost<'_> {
         Ok(tokens::revoke_user(self.0.txn, self.0.mount, alias)?)
     }
 
+    fn is_user_enabled(&mut self, alias: &str) -> Result<Option<bool>, Refusal> {
+        require(self.0.mount.is_auth())?;
+        holdfast_identity::is_enabled(&mut self.0, alias)
+    }
+
     fn update_groups(&mut self, alias: &str, groups: &[String]) -> Result<(), Refusal> {
         require(self.0.mount.is_auth())?;
         holdfast_identity::update_groups(&mut self.0, alias, groups)

@@ -16,7 +16,7 @@ mod spellings;
 mod store;
 
 pub use holders::{Holder, holders};
-pub use logins::{find, has_aliases, load, login, remove_aliases, update_groups};
+pub use logins::{find, has_aliases, is_enabled, load, login, remove_aliases, update_groups};
 pub use mfa::{
     Codes, PendingLogin, Resumed, check as check_factors, check_request, lockout as mfa_lockout,
     resume_login,

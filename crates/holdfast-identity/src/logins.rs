@@ -65,6 +65,22 @@ pub fn login(ctx: &mut SysContext<'_>, login: &Login) -> Result<Option<Arc<Ident
     identity(&mut store, &entity).map(Some)
 }
 
+/// Whether the entity with this alias on the context's mount is enabled. `None` if there is no such entity.
+///
+/// # Errors
+/// When the state cannot be read.
+pub fn is_enabled(ctx: &mut SysContext<'_>, alias: &str) -> Result<Option<bool>, Refusal> {
+    let mount = ctx.mount;
+    let mut store = Store::of(ctx);
+    match store.check_spelling::<Entity>(mount, alias) {
+        // The alias did not move from Vault, where its entity may be disabled.
+        Err(Refusal::DeniedWith(_)) => return Ok(Some(false)),
+        checked => checked?,
+    };
+    let entity = store.by_alias::<Entity>(&mount.accessor, &mount.kind, alias)?;
+    Ok(entity.map(|entity| !entity.disabled))
+}
+
 /// Updates the external groups of a user whose token is renewed. Auth methods call it from [`RenewLogin`] if they know
 /// the user's current groups.
 ///

@@ -511,8 +511,7 @@ impl Config {
             url if url.is_empty() => {}
             url if url == self.confirmed_rotation_url => config.url = url,
             _ => {
-                let text =
-                    "must be written together with bindpass, because the password is sent there";
+                let text = "must be written together with bindpass, because the password is sent there; Vault does not require that";
                 return Err(Refusal::field(ROTATION_URL.name, text));
             }
         }

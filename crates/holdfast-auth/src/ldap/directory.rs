@@ -3,6 +3,7 @@
 use super::config::Config;
 use holdfast_connectors::ldap::{Connection, Entry, Error, Search, escape_dn, escape_filter};
 use holdfast_contract::{BoxFuture, Lookup, LookupError, Work, normal_name};
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -10,11 +11,19 @@ use zeroize::Zeroizing;
 /// Maximum number of LDAP groups that a login reads per user. A user with more cannot log in.
 const GROUPS_MAX: usize = 1500;
 
+/// Maximum number of names of one LDAP entry. A user with more cannot log in.
+const NAMES_MAX: usize = 100;
+const PRINCIPAL: &str = "userPrincipalName";
+const ACCOUNT: &str = "sAMAccountName";
+
 /// Checks a user's password and finds the user's groups.
 #[derive(Clone, PartialEq)]
 pub(super) struct Ask {
     pub(super) config: Arc<Config>,
+    /// Normalised.
     pub(super) username: String,
+    /// The name as the user wrote it.
+    pub(super) typed: String,
     /// `None` asks only whether the user exists, and for the groups.
     pub(super) password: Option<Zeroizing<String>>,
 }
@@ -25,9 +34,13 @@ pub(super) struct Found {
     pub(super) accepted: bool,
     /// The password is correct, but the user has no entry although the settings require one.
     pub(super) lacks_entry: bool,
-    /// The name of the identity, normalised. The same for all spellings that the directory accepts, if it could be
-    /// searched.
-    pub(super) alias: String,
+    /// The name that the login stands for, normalised. The same for all spellings that the directory accepts, if it could
+    /// be searched.
+    pub(super) name: String,
+    /// All names of the user's entry, normalised, including `name`. Other entries can have some of them too.
+    pub(super) names: Vec<String>,
+    /// Those of `names` whose entity the login may use, in the directory's order, including `name`.
+    pub(super) aliases: Vec<String>,
     /// Names of the user's groups, as in the directory.
     pub(super) groups: Vec<String>,
 }
@@ -52,7 +65,7 @@ impl Ask {
         let mut entry = None;
         if searches {
             self.become_account(&mut directory).await?;
-            entry = self.find_user(&mut directory).await?;
+            entry = self.find_user(&mut directory, &self.username).await?;
         }
         let mut accepted = entry.is_some() || !searches;
         let mut dn = entry
@@ -68,6 +81,25 @@ impl Ask {
         }
         let lacks_entry = accepted && entry.is_none() && config.requires_entry();
         accepted &= !lacks_entry;
+        let name = self.name(entry.as_ref());
+        let spellings = entry
+            .as_ref()
+            .map_or_else(Vec::new, |entry| self.spellings(entry));
+        if accepted && spellings.len() > NAMES_MAX {
+            return Err(Error::TooMany);
+        }
+        let mut names: Vec<String> = spellings
+            .iter()
+            .take(NAMES_MAX)
+            .map(|one| normal_name(one))
+            .collect();
+        if !names.contains(&name) {
+            names.insert(0, name.clone());
+        }
+        let mut own = vec![self.username.clone()];
+        if accepted && searches && names.len() > 1 {
+            own.extend(self.other_login_names(&mut directory, &dn, &names).await?);
+        }
         let mut groups = Vec::new();
         if accepted && !config.groupdn.is_empty() {
             if config.anonymous_group_search {
@@ -75,12 +107,27 @@ impl Ask {
             } else if self.config.has_account() {
                 self.become_account(&mut directory).await?;
             }
-            groups = self.find_groups(&mut directory, &dn).await?;
+            // `memberUid` distinguishes case. If `userattr` does not have the name, only the user knows the spelling.
+            let is_known = spellings
+                .iter()
+                .any(|one| normal_name(one) == self.username);
+            let unknown = (!is_known).then_some(&self.typed);
+            let spelled = spellings
+                .iter()
+                .filter(|one| own.contains(&normal_name(one)));
+            let members: Vec<&String> = own.iter().chain(spelled).chain(unknown).collect();
+            groups = self.find_groups(&mut directory, &dn, &members).await?;
         }
+        // A failed login only counts toward a lockout, which all names share.
+        let may_use = |other: &&String| {
+            **other == name || !config.username_as_alias && (!accepted || own.contains(*other))
+        };
         Ok(Found {
             accepted,
             lacks_entry,
-            alias: self.alias(entry.as_ref()),
+            aliases: names.iter().filter(may_use).cloned().collect(),
+            name,
+            names,
             groups,
         })
     }
@@ -113,15 +160,60 @@ impl Ask {
         format!("{}@{upndomain}", self.username)
     }
 
-    /// The user's entry. There is none if the filter matches several.
-    async fn find_user(&self, directory: &mut Connection) -> Result<Option<Entry>, Error> {
-        let filter = self
-            .config
-            .user_filter(&escape_filter(self.username.as_str()));
+    /// The further names that lead to this entry and no other, so that the user could log in with them anyway. A name that
+    /// the entry merely has, such as a shared `cn`, must not give it the entity or the groups of somebody else.
+    async fn other_login_names(
+        &self,
+        directory: &mut Connection,
+        dn: &str,
+        names: &[String],
+    ) -> Result<Vec<String>, Error> {
+        if self.config.has_account() {
+            self.become_account(directory).await?;
+        }
+        let mut own = Vec::new();
+        for name in names.iter().filter(|name| **name != self.username) {
+            match self.find_user(directory, name).await {
+                Ok(Some(entry)) if entry.dn == dn => own.push(name.clone()),
+                Ok(_) | Err(Error::Refused(_)) => {}
+                Err(why) => return Err(why),
+            }
+        }
+        Ok(own)
+    }
+
+    /// The names of an entry as the directory spells them. Active Directory accepts two before the UPN's domain.
+    fn spellings(&self, entry: &Entry) -> Vec<String> {
+        let config = &self.config;
+        if config.upndomain.is_empty() || config.has_vault_names {
+            return entry.texts(&config.userattr).map(str::to_owned).collect();
+        }
+        let principals = entry
+            .texts(PRINCIPAL)
+            .filter_map(|name| name.rsplit_once('@'));
+        let principals =
+            principals.filter(|(_, domain)| domain.eq_ignore_ascii_case(&config.upndomain));
+        let names = principals.map(|(name, _)| name).chain(entry.texts(ACCOUNT));
+        names.map(str::to_owned).collect()
+    }
+
+    /// The entry of a user. There is none if the filter matches several.
+    async fn find_user(
+        &self,
+        directory: &mut Connection,
+        name: &str,
+    ) -> Result<Option<Entry>, Error> {
+        let filter = self.config.user_filter(&escape_filter(name));
+        let attributes = [self.config.userattr.as_str(), PRINCIPAL, ACCOUNT];
+        let wanted = if self.config.upndomain.is_empty() {
+            1
+        } else {
+            attributes.len()
+        };
         let search = Search {
             base: &self.config.userdn,
             filter: &filter.ok_or(Error::Filter)?,
-            attributes: &[&self.config.userattr],
+            attributes: &attributes[..wanted],
             limit: 1,
             aliases: &self.config.dereference_aliases,
             ..Search::default()
@@ -140,7 +232,7 @@ impl Ask {
         dn: &str,
     ) -> Result<Option<Entry>, Error> {
         if !self.config.upndomain.is_empty() {
-            return self.find_user(directory).await;
+            return self.find_user(directory, &self.username).await;
         }
         let search = Search {
             base: dn,
@@ -159,7 +251,7 @@ impl Ask {
 
     /// The directory ignores more differences between names than case. Its own spelling gives each user one identity and
     /// one count of failed logins.
-    fn alias(&self, entry: Option<&Entry>) -> String {
+    fn name(&self, entry: Option<&Entry>) -> String {
         let config = &self.config;
         let typed =
             config.username_as_alias || !(config.upndomain.is_empty() || config.has_vault_names);
@@ -182,21 +274,46 @@ impl Ask {
             .unwrap_or_else(|| self.username.clone())
     }
 
+    /// The groups that name the entry, or one of `members`.
     async fn find_groups(
         &self,
         directory: &mut Connection,
         dn: &str,
+        members: &[&String],
     ) -> Result<Vec<String>, Error> {
-        let filter = if self.config.use_token_groups {
-            self.token_groups(directory, dn).await?
+        let mut filters = BTreeSet::new();
+        if self.config.use_token_groups {
+            filters.insert(self.token_groups(directory, dn).await?);
         } else {
-            let username = escape_filter(self.username.as_str());
-            self.config.group_filter(&escape_filter(dn), &username)
-        };
+            let dn = escape_filter(dn);
+            filters.extend(
+                members
+                    .iter()
+                    .map(|name| self.config.group_filter(&dn, &escape_filter(name.as_str()))),
+            );
+        }
+        let mut groups = BTreeSet::new();
+        for filter in filters {
+            groups.extend(
+                self.search_groups(directory, &filter.ok_or(Error::Filter)?)
+                    .await?,
+            );
+            if groups.len() > GROUPS_MAX {
+                return Err(Error::TooMany);
+            }
+        }
+        Ok(Vec::from_iter(groups))
+    }
+
+    async fn search_groups(
+        &self,
+        directory: &mut Connection,
+        filter: &str,
+    ) -> Result<Vec<String>, Error> {
         let attribute = self.config.groupattr.as_str();
         let search = Search {
             base: &self.config.groupdn,
-            filter: &filter.ok_or(Error::Filter)?,
+            filter,
             attributes: &[attribute],
             limit: GROUPS_MAX,
             page_size: self.config.max_page_size,
@@ -221,11 +338,6 @@ impl Ask {
             if groups.len() == known {
                 groups.push(of_dn(&entry.dn));
             }
-        }
-        groups.sort_unstable();
-        groups.dedup();
-        if groups.len() > GROUPS_MAX {
-            return Err(Error::TooMany);
         }
         Ok(groups)
     }

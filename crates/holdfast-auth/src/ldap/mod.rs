@@ -15,6 +15,7 @@ use crate::requests::{check_policies, display_name, names_below, texts};
 use crate::short;
 use config::Config;
 use directory::{Ask, Found};
+use holdfast_connectors::ldap::is_valid_filter;
 use holdfast_contract::{
     AliasMetadata, Call, Class, Context, Field, FieldKind, Guard, Issuer, Kind, Login, Method,
     Refusal, Reply, Route, Stored, TokenSettings, described, normal_name,
@@ -126,11 +127,22 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     config.update(ctx, &call.fields)?;
     ctx.txn.store(&ctx.root().with("config"), &config)?;
     let searches = config.has_account() || config.discoverdn || !config.upndomain.is_empty();
+    let mut reply = Reply::none();
     if config.has_own_user_filter() && !searches {
         let text = "userfilter does not restrict logins without binddn and bindpass, discoverdn or upndomain";
-        return Ok(Reply::none().warn(text));
+        reply = reply.warn(text);
     }
-    Ok(Reply::none())
+    for (field, filter) in [
+        ("userfilter", config.user_filter("x")),
+        ("groupfilter", config.group_filter("x", "x")),
+    ] {
+        if filter.is_some_and(|filter| !is_valid_filter(&filter)) {
+            reply.warnings.push(format!(
+                "{field} is not a valid LDAP filter (RFC 4515), so logins that search with it fail"
+            ));
+        }
+    }
+    Ok(reply)
 }
 
 /// Imports a record.
@@ -268,47 +280,73 @@ fn login(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     if !is_plain(&username) || !config.settings.admits(ctx.client.ip()) {
         return Err(failed(&username));
     }
+    let typed = call.written_name("username");
     let found = ctx.lookup(&Ask {
         config: Arc::clone(&config),
         username: username.clone(),
+        typed: typed.to_owned(),
         password: Some(Zeroizing::new(password.to_owned())),
     })?;
-    if ctx.is_locked_out(&found.alias)? {
-        return Err(Refusal::Denied);
+    for name in &found.names {
+        if ctx.is_locked_out(name)? {
+            return Err(Refusal::Denied);
+        }
     }
+    let alias = alias(ctx, &found)?;
     if found.lacks_entry {
         let text = "the user has no entry below userdn that matches userfilter; to admit such users, set \
                     allow_missing_user_entry=true in the method's configuration";
         return Err(Refusal::Invalid(text.to_owned()));
     }
     if !found.accepted {
-        return Err(failed(&found.alias));
+        return Err(failed(&alias));
     }
-    let typed = call.written_name("username");
+    check_other_names(ctx, &found, &alias)?;
     let (settings, groups) = rights(ctx, &config, &found, typed)?;
     // Templated policies use these, so they must not depend on how the user spells the name.
     let of_alias = [
-        ("effectiveUsername", &found.alias),
+        ("effectiveUsername", &alias),
         ("name", &username),
         ("rawUsername", &username),
         ("username", &username),
     ];
     let of_alias = of_alias.map(|(key, value)| (key.to_owned(), value.clone()));
     Ok(Reply::login(Login {
-        alias: found.alias.clone(),
+        alias,
         groups,
         display_name: display_name(ctx, typed),
         metadata: vec![("username".to_owned(), typed.to_owned())],
         alias_metadata: AliasMetadata::Own(of_alias.to_vec()),
-        proof: if config.case_sensitive {
-            typed.to_owned()
-        } else {
-            username
-        },
+        proof: typed.to_owned(),
         settings,
         custom_metadata: config.alias_metadata.pairs(),
         ..Login::default()
     }))
+}
+
+/// One entry is one entity: a name that has an entity keeps it, and the other names share it. As in Vault, a new one gets
+/// the entry's first name.
+fn alias(ctx: &mut Context<'_>, found: &Found) -> Result<String, Refusal> {
+    if found.aliases.len() > 1 {
+        for name in [&found.name].into_iter().chain(&found.aliases) {
+            if ctx.host().is_user_enabled(name)?.is_some() {
+                return Ok(name.clone());
+            }
+        }
+    }
+    Ok(found.aliases.first().unwrap_or(&found.name).clone())
+}
+
+/// An entry can have entities under several names, and disabling one disables the user. The pipeline checks that of `alias`.
+fn check_other_names(ctx: &mut Context<'_>, found: &Found, alias: &str) -> Result<(), Refusal> {
+    for name in found.names.iter().filter(|name| *name != alias) {
+        if ctx.host().is_user_enabled(name)? == Some(false) {
+            return Err(Refusal::DeniedWith(
+                "the entity of another name of this directory entry is disabled; unlike in Vault, that applies to all its names until an administrator enables it",
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Directories ignore invisible characters. Names with these would be further spellings of the same user.
@@ -327,7 +365,7 @@ fn rights(
     let mut settings = config.settings.clone();
     let mut groups = found.groups.clone();
     let user = match normal_name(typed) {
-        name if name != found.alias && !config.has_vault_names => found.alias.clone(),
+        name if name != found.name && !config.has_vault_names => found.name.clone(),
         _ if config.case_sensitive => typed.to_owned(),
         name => name,
     };
@@ -352,11 +390,13 @@ fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusa
     let found = ctx.lookup(&Ask {
         config: Arc::clone(&config),
         username: normal_name(&issuer.proof),
+        typed: issuer.proof.clone(),
         password: None,
     })?;
     if !found.accepted {
         return Err(refused("the directory does not have the user any more"));
     }
+    check_other_names(ctx, &found, &issuer.alias)?;
     let (settings, groups) = rights(ctx, &config, &found, &issuer.proof)?;
     ctx.host().update_groups(&issuer.alias, &groups)?;
     if settings.policies != issuer.policies {

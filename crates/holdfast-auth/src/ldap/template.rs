@@ -1,6 +1,6 @@
 //! Search filters with placeholders such as `{{.Username}}`.
 
-use holdfast_connectors::ldap::{FILTER_BYTES_MAX, is_shallow_filter};
+use holdfast_connectors::ldap::{FILTER_BYTES_MAX, is_shallow_filter, without_double_parentheses};
 
 /// Replaces the placeholders. `None` if the template has others, or the filter is too long or nested too deeply.
 pub(super) fn render(template: &str, values: &[(&str, &str)]) -> Option<String> {
@@ -19,7 +19,7 @@ pub(super) fn render(template: &str, values: &[(&str, &str)]) -> Option<String> 
         rest = after;
     }
     rendered.push_str(rest);
-    is_shallow_filter(&rendered).then_some(rendered)
+    is_shallow_filter(&rendered).then(|| without_double_parentheses(&rendered))
 }
 
 #[cfg(test)]

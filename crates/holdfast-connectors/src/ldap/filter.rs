@@ -20,9 +20,48 @@ pub fn is_shallow_filter(filter: &str) -> bool {
     })
 }
 
+/// Whether a search can use the filter.
+#[must_use]
+pub fn is_valid_filter(filter: &str) -> bool {
+    is_shallow_filter(filter) && ldap3::parse_filter(filter).is_ok()
+}
+
+/// Removes the parentheses that enclose only another pair. RFC 4515 forbids them, but Vault accepts them.
+#[must_use]
+pub fn without_double_parentheses(filter: &str) -> String {
+    let mut is_kept = vec![true; filter.len()];
+    let (mut open, mut last_pair) = (Vec::new(), None);
+    for (at, byte) in filter.bytes().enumerate() {
+        if byte == b'(' {
+            open.push(at);
+        } else if byte == b')'
+            && let Some(start) = open.pop()
+        {
+            if last_pair == Some((start + 1, at - 1)) {
+                (is_kept[start], is_kept[at]) = (false, false);
+            }
+            last_pair = Some((start, at));
+        }
+    }
+    let kept = filter.char_indices().filter(|(at, _)| is_kept[*at]);
+    kept.map(|(_, c)| c).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_redundant_parentheses_are_removed() {
+        for (filter, expected) in [
+            ("(((a=é)))", "(a=é)"),
+            ("((&((a=b))(!((c=d)))))", "(&(a=b)(!(c=d)))"),
+            ("(|((a=b)(c=d)))", "(|((a=b)(c=d)))"),
+            (")((a=b)", ")((a=b)"),
+        ] {
+            assert_eq!(without_double_parentheses(filter), expected);
+        }
+    }
 
     #[test]
     fn deepest_accepted_filter_can_be_parsed() {

@@ -19,7 +19,9 @@ use tokio::task::JoinSet;
 use url::Url;
 
 pub use changes::{Attribute, Change, Edit, Passwords};
-pub use filter::{FILTER_BYTES_MAX, is_shallow_filter};
+pub use filter::{
+    FILTER_BYTES_MAX, is_shallow_filter, is_valid_filter, without_double_parentheses,
+};
 pub use ldap3::{dn_escape as escape_dn, ldap_escape as escape_filter};
 
 /// Longest time limit for a connection, so that a dead server leaves time for the next one.

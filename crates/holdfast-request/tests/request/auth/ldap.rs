@@ -2,8 +2,11 @@
 
 use crate::database_servers::{Directory, certificates};
 use crate::fixture::{TestCluster, expect_denied, expect_ok, expect_refusal};
+use holdfast_connectors::ldap::{Attribute, Change, Connection, Server};
+use holdfast_connectors::outbound::Asker;
 use holdfast_contract::{Refusal, Reply};
 use serde_json::{Value as Json, json};
+use std::time::Duration;
 
 /// Settings with an account for searches, over TLS.
 fn searching(directory: &Directory) -> Json {
@@ -284,4 +287,191 @@ async fn rotate_root_replaces_the_password_or_keeps_one_that_works() {
         old.to_string().contains("does not accept the account"),
         "{old}"
     );
+}
+
+async fn add_entry(directory: &Directory, dn: &str, attributes: &[(&str, &[&str])]) {
+    let server = Server {
+        urls: vec![directory.url.clone()],
+        connect_timeout: Duration::from_secs(5),
+        timeout: Duration::from_secs(5),
+        ..Server::default()
+    };
+    let attribute = |(name, values): &(&str, &[&str])| Attribute {
+        name: (*name).to_owned(),
+        values: values.iter().map(|one| one.as_bytes().to_vec()).collect(),
+    };
+    let add = Change::Add {
+        dn: dn.to_owned(),
+        attributes: attributes.iter().map(attribute).collect(),
+    };
+    let mut connection = Asker::process()
+        .scope(Connection::open(&server))
+        .await
+        .unwrap();
+    assert!(
+        connection
+            .bind("cn=manager,dc=example", "canary-manager")
+            .await
+            .unwrap()
+    );
+    connection.change(&add).await.unwrap();
+}
+
+async fn add_person(directory: &Directory, name: &str, uids: &[&str]) {
+    let attributes: [(&str, &[&str]); 5] = [
+        ("objectClass", &["inetOrgPerson"]),
+        ("cn", &[name]),
+        ("sn", &["s"]),
+        ("uid", uids),
+        ("userPassword", &["correct"]),
+    ];
+    add_entry(
+        directory,
+        &format!("cn={name},ou=people,dc=example"),
+        &attributes,
+    )
+    .await;
+}
+
+/// Creates an entity as the login of an earlier release did.
+async fn add_entity(cluster: &TestCluster, alias: &str) -> String {
+    let entity = cluster
+        .post("identity/entity", json!({}))
+        .await
+        .data
+        .unwrap();
+    let accessor = &cluster.data("sys/auth").await["ldap/"]["accessor"];
+    let alias = json!({ "name": alias, "canonical_id": entity["id"], "mount_accessor": accessor });
+    cluster.post("identity/entity-alias", alias).await;
+    entity["id"].as_str().unwrap().to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn groups_are_found_by_the_directorys_spelling() {
+    let Some(directory) = Directory::start() else {
+        return;
+    };
+    add_person(&directory, "one", &["J.Doe", "J.Smith"]).await;
+    for (group, member) in [
+        ("a", "J.Doe"),
+        ("b", "j.doe"),
+        ("c", "J.Smith"),
+        ("d", "J.DOE"),
+    ] {
+        let attributes: [(&str, &[&str]); 4] = [
+            ("objectClass", &["groupOfNames"]),
+            ("cn", &[group]),
+            ("member", &["cn=none"]),
+            ("description", &[member]),
+        ];
+        add_entry(
+            &directory,
+            &format!("cn={group},ou=groups,dc=example"),
+            &attributes,
+        )
+        .await;
+    }
+    let mut settings = searching(&directory);
+    // It compares as `memberUid` does, and has the double parentheses that Vault accepts.
+    settings["groupfilter"] = json!("((description:caseExactMatch:={{.Username}}))");
+    let cluster = open(settings).await;
+    for group in ["a", "b", "c", "d"] {
+        cluster
+            .post(
+                &format!("auth/ldap/groups/{group}"),
+                json!({ "policies": group }),
+            )
+            .await;
+    }
+    for name in ["J.Doe", "J.DOE", "j.smith"] {
+        let auth = expect_ok(login(&cluster, name, "correct").await)
+            .auth
+            .unwrap();
+        assert_eq!(auth.policies, ["a", "b", "c", "default"], "{name}");
+        cluster
+            .other
+            .post(&auth.client_token, "auth/token/renew-self", json!({}))
+            .await;
+    }
+    let by_other_attribute = json!({ "userattr": "cn", "userfilter": "(uid={{.Username}})" });
+    cluster.post("auth/ldap/config", by_other_attribute).await;
+    let auth = expect_ok(login(&cluster, "J.Doe", "correct").await)
+        .auth
+        .unwrap();
+    assert_eq!(auth.policies, ["a", "b", "default"]);
+    cluster
+        .other
+        .post(&auth.client_token, "auth/token/renew-self", json!({}))
+        .await;
+    let broken = cluster
+        .post("auth/ldap/config", json!({ "groupfilter": "(cn=a" }))
+        .await;
+    assert!(broken.warnings[0].starts_with("groupfilter is not a valid"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn entry_with_several_names_is_one_user() {
+    let Some(directory) = Directory::start() else {
+        return;
+    };
+    for name in ["new", "old", "both"] {
+        add_person(
+            &directory,
+            name,
+            &[&format!("{name}1"), &format!("{name}2")],
+        )
+        .await;
+    }
+    add_person(&directory, "thief", &["alice", "thief"]).await;
+    let cluster = open(searching(&directory)).await;
+    let auth = async |name: &str| {
+        expect_ok(login(&cluster, name, "correct").await)
+            .auth
+            .unwrap()
+    };
+    let disable = async |id: &str| {
+        cluster
+            .post(
+                &format!("identity/entity/id/{id}"),
+                json!({ "disabled": true }),
+            )
+            .await;
+    };
+
+    let new = auth("new2").await.entity_id;
+    assert_eq!(auth("new1").await.entity_id, new);
+    disable(&new).await;
+    expect_denied(login(&cluster, "new2", "correct").await);
+
+    let old = add_entity(&cluster, "old2").await;
+    cluster
+        .post("auth/ldap/users/old2", json!({ "policies": "own" }))
+        .await;
+    assert_eq!(auth("old1").await.entity_id, old);
+    assert_eq!(auth("old2").await.policies, ["default", "own"]);
+    for name in ["old1", "old2", "old1", "old2", "old1"] {
+        expect_refusal(login(&cluster, name, "wrong").await);
+    }
+    expect_denied(login(&cluster, "old2", "correct").await);
+
+    let (first, second) = (
+        add_entity(&cluster, "both1").await,
+        add_entity(&cluster, "both2").await,
+    );
+    assert_eq!(auth("both1").await.entity_id, first);
+    let kept = auth("both2").await;
+    assert_eq!(kept.entity_id, second);
+    disable(&first).await;
+    expect_denied(login(&cluster, "both2", "correct").await);
+    expect_denied(
+        cluster
+            .other
+            .write(&kept.client_token, "auth/token/renew-self", json!({}))
+            .await,
+    );
+    let wrong = expect_refusal(login(&cluster, "both2", "wrong").await);
+    assert!(matches!(wrong, Refusal::LoginFailed { .. }), "{wrong}");
+
+    let alice = add_entity(&cluster, "alice").await;
+    assert_ne!(auth("thief").await.entity_id, alice);
 }
