@@ -342,6 +342,8 @@ pub struct RotationStatus {
     pub next_ms: u64,
     /// Why the last change failed; empty if it did not.
     pub error: String,
+    /// What is wrong with its schedule, if anything.
+    pub schedule_warning: Option<String>,
     /// The consumers that have not read the secret since its last change.
     pub behind: Vec<String>,
 }

@@ -113,6 +113,9 @@ pub(super) fn plan(
     stored: &Connection,
     has_new_password: bool,
 ) -> Result<(), Refusal> {
+    if let Some(schedule) = &stored.rotation_schedule {
+        schedule.check_format(ctx)?;
+    }
     let Some(schedule) = stored.active_schedule() else {
         return stop(ctx, name);
     };

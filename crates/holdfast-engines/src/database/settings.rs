@@ -88,7 +88,7 @@ pub(super) struct Connection {
     /// `none`, or empty.
     persistence_mode: String,
     /// `rotation_period`, or `rotation_schedule` and `rotation_window`.
-    rotation_schedule: Option<Schedule>,
+    pub(super) rotation_schedule: Option<Schedule>,
     disable_automated_rotation: bool,
     /// `verify_connection` is false.
     pub(super) unverified: bool,

@@ -15,6 +15,7 @@
 //! Clients never get a credential that may have been replaced: see [`Rotation::for_caller`].
 
 mod consumers;
+mod cron;
 pub(crate) mod import;
 mod safeguards;
 mod schedule;

@@ -1,12 +1,11 @@
 //! When credentials are changed: after a period, or at scheduled times.
 
+use super::cron::Cron;
 use crate::support::fields::{duration, text};
 use chrono::{DateTime, Utc};
-use croner::Cron;
-use holdfast_contract::{Calendar, Field, Fields, Object, Refusal};
+use holdfast_contract::{Calendar, Context, Field, Fields, FormatGate, Object, Refusal, TxnError};
 use holdfast_types::Date;
 use serde::{Deserialize, Serialize};
-use std::str::FromStr;
 
 /// Minimum `rotation_period` in seconds.
 const PERIOD_S_MIN: u64 = 5;
@@ -14,7 +13,9 @@ const PERIOD_S_MIN: u64 = 5;
 const WINDOW_S_MIN: u64 = 60 * 60;
 /// Maximum size of a `rotation_schedule` in bytes.
 const CRON_BYTES_MAX: usize = 256;
-/// Stands for schedules without a next time, such as the 30th of February.
+/// Precedes a stored schedule that earlier releases would read differently, to tell it from one that they stored.
+const AS_VAULT: &str = "vault:";
+/// Stands for schedules without a next time, such as the 30th of February, which earlier releases stored.
 const YEAR_MS: u64 = 365 * 24 * 60 * 60 * 1000;
 
 pub(crate) const SCHEDULE: [Field; 3] = [
@@ -35,7 +36,7 @@ pub(crate) const SCHEDULE: [Field; 3] = [
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Schedule {
     period_s: u64,
-    /// Scheduled times in the form of cron; empty if the period applies.
+    /// Scheduled times in the form of cron, perhaps after [`AS_VAULT`]; empty if the period applies.
     cron: String,
     /// How long after a scheduled time a change can begin; 0 = until the next time.
     window_s: u64,
@@ -54,12 +55,9 @@ impl Schedule {
             return Err(Refusal::field("rotation_schedule", text));
         }
         if let Some(cron) = cron {
-            let fields = cron.split_whitespace().count();
-            if cron.len() > CRON_BYTES_MAX || fields != 5 || Cron::from_str(cron).is_err() {
-                let text = "must have the form of cron with five fields, such as \"0 3 * * SAT\"";
-                return Err(Refusal::field("rotation_schedule", text));
-            }
-            (self.cron, self.period_s) = (cron.to_owned(), 0);
+            let stored =
+                stored_form(cron).map_err(|why| Refusal::field("rotation_schedule", why))?;
+            (self.cron, self.period_s) = (stored, 0);
         } else if let Some(period) = period.filter(|period| *period > 0) {
             (self.cron, self.period_s, self.window_s) = (String::new(), period, 0);
         }
@@ -113,17 +111,50 @@ impl Schedule {
         Ok(Some(schedule))
     }
 
+    fn text(&self) -> &str {
+        self.cron.strip_prefix(AS_VAULT).unwrap_or(&self.cron)
+    }
+
+    /// Refuses to store a schedule that some members would misread.
+    pub(crate) fn check_format(&self, ctx: &Context<'_>) -> Result<(), Refusal> {
+        if self.cron.starts_with(AS_VAULT)
+            && !ctx.txn.supports(
+                FormatGate::MORE_OBJECT_STORES, /* GATE-20: VAULT_CRON */
+            )?
+        {
+            return Err(TxnError::NeedsUpgrade("rotation_schedule").into());
+        }
+        Ok(())
+    }
+
+    /// Says if the schedule no longer does what it did when an earlier release stored it, or never did what it says.
+    pub(super) fn warning(&self) -> Option<String> {
+        if self.cron.is_empty() || self.cron.starts_with(AS_VAULT) {
+            return None;
+        }
+        let what = match Cron::parse(&self.cron) {
+            Ok(cron) if cron.is_possible() && !cron.differs_from_earlier(&self.cron) => {
+                return None;
+            }
+            Ok(cron) if cron.is_possible() => {
+                "now has the meaning that it has in Vault, which gives other times than before the upgrade"
+            }
+            _ => "names no date that exists, so the secret is rotated once a year",
+        };
+        Some(format!("{:?} {what}", self.cron))
+    }
+
     /// The first time for a change after the last change and not before now. Cluster time, like all times here.
     pub(super) fn next_ms(&self, calendar: &Calendar, rotated_ms: u64, now_ms: u64) -> u64 {
         if self.cron.is_empty() {
             let next_ms = rotated_ms.saturating_add(self.period_s.saturating_mul(1000));
             return next_ms.max(now_ms);
         }
-        let cron = Cron::from_str(&self.cron).ok();
+        let cron = Cron::parse(self.text()).ok();
         let now = i64::try_from(calendar.date(now_ms).unix_ms()).ok();
         let now = now.and_then(DateTime::<Utc>::from_timestamp_millis);
         let next = cron.zip(now).and_then(|(cron, now)| {
-            let next = cron.find_next_occurrence(&now, false).ok()?;
+            let next = cron.next(now)?;
             Some(
                 calendar.indicated_ms(Date::from_unix_ms(next.timestamp_millis().try_into().ok()?)),
             )
@@ -157,7 +188,7 @@ impl Schedule {
             data.insert("rotation_period".to_owned(), self.period_s.into());
             return;
         }
-        let cron = self.cron.as_str().into();
+        let cron = self.text().into();
         data.insert("rotation_schedule".to_owned(), cron);
         if self.window_s > 0 {
             data.insert("rotation_window".to_owned(), self.window_s.into());
@@ -165,9 +196,53 @@ impl Schedule {
     }
 }
 
+fn stored_form(text: &str) -> Result<String, &'static str> {
+    if text.len() > CRON_BYTES_MAX {
+        return Err("is longer than 256 bytes");
+    }
+    let cron = Cron::parse(text)?;
+    if !cron.is_possible() {
+        return Err(
+            "names no date that exists; unlike Vault, Holdfast refuses a schedule that would never rotate: correct the day or the month",
+        );
+    }
+    let mark = if cron.differs_from_earlier(text) {
+        AS_VAULT
+    } else {
+        ""
+    };
+    Ok(format!("{mark}{text}"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_schedules_of_earlier_releases_get_a_warning() {
+        let stored = |cron: String| Schedule {
+            cron,
+            ..Schedule::default()
+        };
+        let weekly = "0 3 */1 * SAT";
+        assert!(
+            stored(weekly.to_owned())
+                .warning()
+                .unwrap()
+                .contains("Vault")
+        );
+        assert!(
+            stored("0 0 30 2 *".to_owned())
+                .warning()
+                .unwrap()
+                .contains("no date")
+        );
+        assert_eq!(stored("0 3 * * SAT".to_owned()).warning(), None);
+        let rewritten = stored(stored_form(weekly).unwrap());
+        assert_eq!((rewritten.warning(), rewritten.text()), (None, weekly));
+        assert_eq!(stored_form("0 3 * * SAT").unwrap(), "0 3 * * SAT");
+        assert!(stored_form("0 0 30 2 *").is_err() && stored_form(&rewritten.cron).is_err());
+    }
 
     #[test]
     fn next_time_follows_period_or_cron() {

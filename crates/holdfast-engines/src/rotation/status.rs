@@ -26,6 +26,7 @@ pub(crate) fn list<R: Rotating>(ctx: &mut Context<'_>) -> Result<Vec<RotationSta
             valid_since_ms: valid_since_ms(rotation),
             next_ms: rotation.next_ms(ctx),
             error: rotation.error.clone(),
+            schedule_warning: rotation.schedule.warning(),
             behind: consumers::behind::<R>(ctx, name, rotation)?,
         });
     }

@@ -20,6 +20,7 @@ pub(crate) fn store<R: Rotating>(
     name: &str,
     record: &R,
 ) -> Result<(), Refusal> {
+    record.rotation().schedule.check_format(ctx)?;
     R::RECORDS.store(ctx, name, record)?;
     let wake_ms = record.rotation().wake_ms(ctx);
     Ok(ctx.host().run_job_by(R::JOB, wake_ms)?)

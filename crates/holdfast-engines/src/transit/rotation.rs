@@ -216,6 +216,7 @@ pub(super) fn list(ctx: &mut Context<'_>) -> Result<Vec<RotationStatus>, Refusal
             valid_since_ms: changed_ms,
             next_ms: key.rotate_at_ms,
             error: String::new(),
+            schedule_warning: None,
             behind: Vec::new(),
         });
     }

@@ -44,6 +44,7 @@ fn show(calendar: &Calendar, mount: &MountEntry, status: &RotationStatus) -> Jso
         "last_rotation": time(status.changed_ms),
         "next_rotation": time(status.next_ms),
         "error": status.error,
+        "schedule_warning": status.schedule_warning,
         "not_fetched_by": status.behind,
     })
 }
