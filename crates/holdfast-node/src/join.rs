@@ -6,10 +6,11 @@
 //! and an empty store.
 
 use crate::address::NodeAddress;
-use crate::config::{Member, TimingPreset};
+use crate::config::{Member, TimingPreset, from_environment};
 use crate::node_dir::{NewNode, NodeDir, SetupError, certificate_file, check_flags, erase, merged};
 use crate::start::Ended;
 use holdfast_client::{CallError, Client, ClientBuilder, Request};
+use holdfast_connectors::tls::ClientCas;
 use holdfast_consensus::Consensus;
 use holdfast_machine::Replica as _;
 use holdfast_transport::{Invitation, NodeKey};
@@ -128,7 +129,8 @@ impl NodeDir {
             }
             answer => answer?,
         };
-        let node = read_identity(&answer, &joining, own, address, invitation)?;
+        let mut node = read_identity(&answer, &joining, own, address, invitation)?;
+        node.client_ca_pem = inherited_client_cas(&answer, &joining, identity).await?;
         self.write(&node, &key)
     }
 
@@ -313,7 +315,39 @@ fn read_identity(
         invitation: Some(invitation),
         ca_pem: joining.ca_pem.clone(),
         cert_pem: text("certificate")?,
+        client_ca_pem: None,
     })
+}
+
+/// The CAs of the member's clients, if it requires mutual TLS. A node without that requirement would open the API to all.
+async fn inherited_client_cas(
+    answer: &Json,
+    joining: &Joining,
+    identity: &[PathBuf],
+) -> Result<Option<String>, SetupError> {
+    let chosen = from_environment(&["api", "tls", "require_and_verify_client_cert"]);
+    match optional::<Option<bool>>(answer, "require_client_cert")? {
+        _ if chosen
+            .as_ref()
+            .is_some_and(|chosen| chosen.eq_ignore_ascii_case("false")) =>
+        {
+            Ok(None)
+        }
+        Some(true) => {
+            let cas = answer["client_ca"].as_str().and_then(ClientCas::parse);
+            Ok(Some(cas.ok_or(SetupError::Answer("client_ca"))?.pem))
+        }
+        // An earlier release does not say it, but then answers no request without a certificate.
+        None if chosen.is_none() && !identity.is_empty() => {
+            let anonymous = Client::builder().addr(&joining.via).skip_verify(true);
+            let anonymous = anonymous.attempts(1).timeout(CALL_TIME).build()?;
+            match anonymous.call(Request::get("sys/cluster/authority")).await {
+                Ok(_) => Ok(None),
+                Err(_) => Err(SetupError::MutualTls(joining.via.clone())),
+            }
+        }
+        Some(false) | None => Ok(None),
+    }
 }
 
 /// Asks the cluster to add this node, which runs, until it is a member and has a certificate for its address. Returns only if

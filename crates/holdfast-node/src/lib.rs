@@ -13,6 +13,7 @@ mod preflight;
 mod process;
 mod reload;
 mod seals;
+mod security;
 mod settings;
 mod standing;
 mod start;

@@ -6,6 +6,7 @@
 //! <dir>/ca.pem          certificate of the cluster's authority, which clients trust
 //! <dir>/ca.key          key of the authority: only on the first node, until the cluster is unsealed
 //! <dir>/node.pem        certificate and key of the node
+//! <dir>/client-ca.pem   CAs of clients, if the node joined through a member that requires mutual TLS
 //! <dir>/joining.json    how to go on joining a cluster; erased when the node is a member
 //! <dir>/data            the store
 //! <dir>/audit           files of audit devices
@@ -36,6 +37,7 @@ use zeroize::Zeroizing;
 
 /// Name of a cluster that is created without a configuration. Its authority distinguishes it from others.
 const CLUSTER_NAME: &str = "holdfast";
+const CLIENT_CA_FILE: &str = "client-ca.pem";
 
 /// Why the files of a node could not be created.
 #[derive(Debug, thiserror::Error)]
@@ -104,6 +106,13 @@ pub enum SetupError {
     /// The cluster did not answer, or refused.
     #[error("cannot join the cluster")]
     Call(#[from] CallError),
+    /// The member requires mutual TLS, but does not say with which CAs.
+    #[error(
+        "the member at {0} requires client certificates, but its version cannot pass that requirement on. Upgrade it, or set \
+         HOLDFAST_API_TLS_REQUIRE_AND_VERIFY_CLIENT_CERT=true and HOLDFAST_API_TLS_CLIENT_CA_FILE for this node (or the first \
+         to false, to accept all clients), and run this command again"
+    )]
+    MutualTls(String),
     /// The cluster's answer is not understood.
     #[error("cannot join the cluster: its answer has no valid {0}")]
     Answer(&'static str),
@@ -129,6 +138,8 @@ pub(crate) struct NewNode {
     pub(crate) invitation: Option<String>,
     pub(crate) ca_pem: String,
     pub(crate) cert_pem: String,
+    /// The CAs of clients, if it requires mutual TLS.
+    pub(crate) client_ca_pem: Option<String>,
 }
 
 impl NodeDir {
@@ -215,7 +226,7 @@ impl NodeDir {
         let id = NodeId(1);
         let cert_pem = authority.certify_node(&request, id, &names, CERTIFICATE_LIFETIME)?;
         self.write_secret("ca.key", authority.key_pem().as_bytes())?;
-        let node = NewNode {
+        let mut node = NewNode {
             id: id.0,
             cluster: CLUSTER_NAME.to_owned(),
             timing: TimingPreset::Lan,
@@ -223,6 +234,7 @@ impl NodeDir {
             read_leases: false,
             read_lease_holders: Vec::new(),
             read_lease_regions: Vec::new(),
+            client_ca_pem: None,
             members: vec![address.member(id.0, region)],
             address: address.clone(),
             tls_names: tls_names.to_vec(),
@@ -230,6 +242,12 @@ impl NodeDir {
             ca_pem: authority.cert_pem().to_owned(),
             cert_pem,
         };
+        // Nodes that join write these to their files, so a start without the variables must not make this node differ.
+        let cluster = configuration(&node).with_variables()?.cluster;
+        (node.timing, node.home_region) = (cluster.timing, cluster.home_region);
+        node.read_leases = cluster.read_leases;
+        node.read_lease_holders = cluster.read_lease_holders;
+        node.read_lease_regions = cluster.read_lease_regions;
         self.write(&node, &key)
     }
 
@@ -307,6 +325,9 @@ impl NodeDir {
         let mode = Permissions::from_mode(0o644);
         self.at(&ca_file, std::fs::set_permissions(&ca_file, mode))?;
         self.write_secret("members.toml", members_text(&node.members).as_bytes())?;
+        if let Some(pem) = &node.client_ca_pem {
+            self.write_secret(CLIENT_CA_FILE, pem.as_bytes())?;
+        }
         let mut config = configuration(node);
         // The certificate names the loopback addresses, and one of them is the CLI's default.
         let listen = config.api.listen.ip();
@@ -466,6 +487,8 @@ fn configuration(node: &NewNode) -> Config {
             TlsChoice::Files(TlsFiles {
                 cert_file: bundle(),
                 key_file: bundle(),
+                require_and_verify_client_cert: node.client_ca_pem.is_some(),
+                client_ca_file: node.client_ca_pem.as_ref().map(|_| CLIENT_CA_FILE.into()),
                 ..TlsFiles::default()
             }),
         ),

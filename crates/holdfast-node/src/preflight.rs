@@ -4,12 +4,13 @@
 //! can run beside the node.
 
 use crate::certificates::{api_files, now_s};
-use crate::config::Config;
+use crate::config::{Config, OPEN_FILES_MIN};
 use crate::reload::without_excerpt;
-use crate::start::load_identity;
+use crate::start::{StartError, load_identity};
 use holdfast_connectors::seal::{Seal, check_secret_file};
 use holdfast_transport::certificate_expires_at;
 use rustix::fs::{Access, access};
+use rustix::process::{Resource, getrlimit};
 use std::error::Error;
 use std::path::Path;
 use toml::Value;
@@ -50,6 +51,7 @@ impl Preflight {
                 found.certificates(&config);
                 found.directories(&config);
                 found.proxies(&config);
+                found.open_files();
                 found.errors.extend(config.holders.webhook_problem());
                 if let Ok(all) = Value::try_from(&config) {
                     found.references("", &all);
@@ -98,6 +100,14 @@ impl Preflight {
         };
         self.warnings
             .push(format!("{key}: the certificate {state}"));
+    }
+
+    /// The node raises its soft limit to the hard one.
+    fn open_files(&mut self) {
+        let limit = getrlimit(Resource::Nofile).maximum;
+        if let Some(Ok(limit @ ..OPEN_FILES_MIN)) = limit.map(usize::try_from) {
+            self.fail("RLIMIT_NOFILE", &StartError::OpenFiles(limit));
+        }
     }
 
     fn proxies(&mut self, config: &Config) {

@@ -6,6 +6,7 @@
 use crate::certificates::{Stamp, stamp};
 use crate::config::{Config, ConfigError};
 use crate::reload::changed_sections;
+use crate::security::SecuritySettings;
 use holdfast_api::{Proxies, TrustedProxies};
 use holdfast_consensus::{Consensus, ReadLeases};
 use holdfast_request::{ClusterSettings, Core, SettingsReport, SettingsRevision};
@@ -27,6 +28,7 @@ pub(crate) struct LiveSettings {
     copy_file: PathBuf,
     is_copy_saved: bool,
     ignores_cluster_proxies: bool,
+    security: SecuritySettings,
     pub(crate) allow_faults: bool,
     pub(crate) report: SettingsReport,
 }
@@ -44,6 +46,7 @@ impl LiveSettings {
             config_file: None,
             allow_faults: config.gameday.allow_faults,
             ignores_cluster_proxies: config.api.ignore_cluster_proxies,
+            security: SecuritySettings::default(),
             consensus,
             proxies,
             is_copy_saved: copy.is_ok(),
@@ -114,6 +117,8 @@ impl LiveSettings {
         self.report
             .holder_address
             .clone_from(&self.of_cluster.holder_address);
+        self.security
+            .report(&self.started, self.allow_faults, &mut self.report);
         let of_file = self.report.of_file.clone();
         let mut of_cluster = self.of_cluster.settings.clone();
         if self.ignores_cluster_proxies {

@@ -5,7 +5,9 @@ use crate::report::{Checked, Weight};
 use crate::rules_of_quorum::faults;
 use holdfast_sanitize::shell_word;
 use holdfast_wire::undo::RecoveryStatus;
-use holdfast_wire::{ArchiveProbe, AuditDevice, HolderCustody, SwitchEffect, UnrevokedLeases};
+use holdfast_wire::{
+    ArchiveProbe, AuditDevice, HolderCustody, RotationProblem, SwitchEffect, UnrevokedLeases,
+};
 
 /// The RPO of a continuous backup.
 const ARCHIVE_LAG_MS: u64 = 10_000;
@@ -452,7 +454,31 @@ pub(crate) fn jobs(facts: &Facts, checked: &mut Checked) -> Fact<()> {
             "Remove the cause; the job is retried within 30 minutes. Details: holdfast read sys/jobs include_child_namespaces=true",
         );
     }
+    match &jobs.rotations {
+        Some(all) => all.iter().for_each(|one| rotation(checked, one)),
+        None => checked.skip("this version of the server does not report failing rotations: holdfast rotation list shows them, in each namespace"),
+    }
     Ok(())
+}
+
+fn rotation(checked: &mut Checked, one: &RotationProblem) {
+    let path = format!("{}{}", one.namespace, one.rotate_path);
+    if let Some(error) = &one.error {
+        checked.add(
+            Weight::Serious,
+            format!("The rotation at {path} fails ({error})"),
+            "the credential is not replaced, and clients may get none",
+            format!("Remove the cause; it is retried within an hour, or now with: holdfast write --force {}", shell_word(&path)),
+        );
+    }
+    if let Some(warning) = &one.schedule_warning {
+        checked.add(
+            Weight::Advice,
+            format!("The rotation_schedule behind {path} needs a review: {warning}"),
+            "the credential may be rotated less often than you expect",
+            "write rotation_schedule again; the same text confirms Vault's meaning",
+        );
+    }
 }
 
 fn schedule(facts: &Facts, checked: &mut Checked, one: &ScheduleFacts) -> Fact<()> {

@@ -38,6 +38,15 @@ const SHARED_KEYS: [(&str, &str, &str); 12] = [
     ("api", "proxy_protocol_behavior", PROXIES),
 ];
 
+/// Security settings in which nodes can differ on purpose, for example by region.
+const LOCAL_KEYS: [&str; 5] = [
+    "audit.allowed_directories",
+    "cluster.unseal_from_peers",
+    "gameday.allow_faults",
+    "outbound.proxy",
+    "outbound.proxy_from_environment",
+];
+
 pub(crate) fn cluster_settings(facts: &Facts, checked: &mut Checked) -> Fact<()> {
     let known = checked.of_nodes(facts, |node| &node.settings)?;
     for (section, key, why) in SHARED_KEYS {
@@ -66,13 +75,14 @@ pub(crate) fn cluster_settings(facts: &Facts, checked: &mut Checked) -> Fact<()>
                 key.replace('_', "-")
             )
         };
-        let shown = values
-            .iter()
-            .map(|(value, nodes)| format!("{value} (nodes: {})", nodes.join(", ")));
-        let shown = shown.collect::<Vec<_>>().join("; ");
-        let what = format!("The nodes differ in {section}.{key}: {shown}");
-        checked.add(weight, what, why, fix);
+        checked.add(
+            weight,
+            difference(&format!("{section}.{key}"), &values),
+            why,
+            fix,
+        );
     }
+    security_settings(facts, checked)?;
     for (id, own) in checked.of_nodes(facts, |node| &node.own)? {
         let names = checked.reported(id, "all of its settings", own.missing_tls_names.as_ref());
         if let Some(names) = names.filter(|names| !names.is_empty()) {
@@ -83,6 +93,51 @@ pub(crate) fn cluster_settings(facts: &Facts, checked: &mut Checked) -> Fact<()>
                 "see the log of this node; without peer.certificate_lifetime, create its certificate yourself",
             );
         }
+    }
+    Ok(())
+}
+
+/// `values` has the nodes with each value.
+fn difference(key: &str, values: &BTreeMap<String, Vec<String>>) -> String {
+    let shown = values
+        .iter()
+        .map(|(value, nodes)| format!("{value} (nodes: {})", nodes.join(", ")));
+    format!(
+        "The nodes differ in {key}: {}",
+        shown.collect::<Vec<_>>().join("; ")
+    )
+}
+
+fn security_settings(facts: &Facts, checked: &mut Checked) -> Fact<()> {
+    if facts.nodes.as_ref()?.len() < 2 {
+        return Ok(());
+    }
+    let mut keys: BTreeMap<&str, BTreeMap<String, Vec<String>>> = BTreeMap::new();
+    for (id, own) in checked.of_nodes(facts, |node| &node.own)? {
+        let what = "its security settings, such as mutual TLS";
+        let settings = checked.reported(id, what, own.security_settings.as_ref());
+        for (key, value) in settings.into_iter().flatten() {
+            let nodes = keys
+                .entry(key.as_str())
+                .or_default()
+                .entry(value.to_string());
+            nodes.or_default().push(id.to_string());
+        }
+    }
+    for (key, values) in keys.iter().filter(|(_, values)| values.len() > 1) {
+        let weight = if LOCAL_KEYS.contains(key) {
+            Weight::Advice
+        } else {
+            Weight::Serious
+        };
+        checked.add(
+            weight,
+            difference(key, values),
+            "clients can choose their node, so the weakest setting applies",
+            format!(
+                "set the same {key} in each holdfast.toml, and restart the nodes one at a time"
+            ),
+        );
     }
     Ok(())
 }

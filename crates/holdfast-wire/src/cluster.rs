@@ -47,6 +47,20 @@ pub struct TokenWithAccess {
 pub struct ParkedJobs {
     pub parked: Vec<ParkedJob>,
     pub includes_child_namespaces: Option<bool>,
+    /// Only together with the child namespaces.
+    pub rotations: Option<Vec<RotationProblem>>,
+}
+
+/// A rotated secret that needs attention.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RotationProblem {
+    /// Relative to the request's namespace.
+    pub namespace: String,
+    /// The path that rotates it, within its namespace.
+    pub rotate_path: String,
+    /// Why its last rotation failed, if it did.
+    pub error: Option<String>,
+    pub schedule_warning: Option<String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

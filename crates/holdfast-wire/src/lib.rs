@@ -12,8 +12,8 @@ pub use cluster::{
     AffectedRule, ArchiveProbe, AuditDevice, BackupAccess, CaPhase, CaRotationStatus,
     CeremonyOverview, CreateUpdateStatus, CustodyCounts, FailingLeases, HolderCustody,
     HolderRoster, MigrationStatus, ParkedJob, ParkedJobs, PathAccess, RehearsalResult, Rehearsals,
-    ScheduleConfig, ScheduleRetention, ScheduleStatus, SnapshotProbe, SwitchEffect, SwitchedRoute,
-    TokenWithAccess, UnrevokedLeases,
+    RotationProblem, ScheduleConfig, ScheduleRetention, ScheduleStatus, SnapshotProbe,
+    SwitchEffect, SwitchedRoute, TokenWithAccess, UnrevokedLeases,
 };
 pub use incidents::{
     INCIDENT_MANUAL_SECRETS_MAX, IncidentReach, Leak, LeakedCredential, LeakedLease, LeakedToken,

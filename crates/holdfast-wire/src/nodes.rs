@@ -83,6 +83,8 @@ pub struct AnsweringNode {
     pub holder_webhook_error: Option<String>,
     /// The accessors of the devices that do not store or deliver this node's records.
     pub failing_audit_devices: Option<Vec<String>>,
+    /// The keys of its configuration that restrict clients, tenants and operators, with their values.
+    pub security_settings: Option<BTreeMap<String, serde_json::Value>>,
 }
 
 /// `sys/health`.

@@ -131,6 +131,11 @@ async fn mutual_tls_admits_only_clients_and_nodes_of_the_current_ca() {
     two.variables = vec![("HOLDFAST_CLIENT_CERT", path("own.pem"))];
     two.start(&invitation);
     two.await_log("joined; next").await;
+    let second = format!("status --addr https://{}", two.address);
+    let (_, text) = shell(&format!("\"$0\" {second}"));
+    assert!(text.contains("requires a client certificate"), "{text}");
+    let (_, text) = cli("own", &second);
+    assert!(text.contains("sealed") || text.contains("Sealed"), "{text}");
 
     std::fs::write(path("own.ca"), "").expect("a file");
     one.await_log("no usable PEM certificate").await;

@@ -216,3 +216,14 @@ async fn check_warns_in_the_last_year_of_the_cluster_ca() {
     assert!(run(&one, &keys, &unseal).contains("Cluster old ("));
     await_output(&one, &keys, "operator check", "The cluster CA expires in").await;
 }
+
+#[tokio::test]
+async fn timing_from_the_environment_reaches_the_first_nodes_file() {
+    let parent = tempfile::tempdir().unwrap();
+    let mut one = Machine::new(&parent, "one");
+    one.variables = vec![("HOLDFAST_CLUSTER_TIMING", "wan".to_owned())];
+    one.start(&[]);
+    initialize(&one).await;
+    let file = std::fs::read_to_string(one.dir.join("holdfast.toml")).unwrap();
+    assert!(file.contains("timing = \"wan\""), "{file}");
+}

@@ -1,10 +1,11 @@
 //! A node with a low open file limit.
 
-use holdfast_tests::Cluster;
+use holdfast_tests::{Cluster, binary};
 use serde_json::json;
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use std::process::Command;
 
 fn limited(open_files: u32) -> Cluster {
     let mut cluster = Cluster::configured(1);
@@ -20,6 +21,19 @@ async fn hopeless_limit_is_refused() {
     assert_eq!(cluster.node(1).wait_for_exit().await, Some(1));
     let log = fs::read_to_string(&cluster.nodes[0].log).unwrap();
     assert!(log.contains("the open file limit is 128"), "{log}");
+    // The node raises a soft limit by itself.
+    for (flag, is_valid) in [("-n", false), ("-Sn", true)] {
+        let checked = Command::new("sh")
+            .args([
+                "-c",
+                &format!("ulimit {flag} 128 && exec \"$0\" server --check --config \"$1\""),
+            ])
+            .arg(binary())
+            .arg(&cluster.nodes[0].config)
+            .output()
+            .unwrap();
+        assert_eq!(checked.status.success(), is_valid, "{checked:?}");
+    }
 }
 
 #[tokio::test]

@@ -1,6 +1,9 @@
 //! TLS of connections to directories and databases, and of HTTPS with configured CA certificates. It also
 //! verifies the certificates of clients, by the same rules.
 
+mod client_cas;
+
+pub use client_cas::ClientCas;
 pub use holdfast_x509::{ClientVerifier, Purpose, anchor_of, has_signed};
 
 use holdfast_keys::pem_normalized;

@@ -9,7 +9,7 @@ mod environment;
 mod limits;
 mod vault;
 
-pub(crate) use environment::data_dir_from_environment;
+pub(crate) use environment::{data_dir_from_environment, from_environment};
 pub use environment::{key_of_variable, variables_in_use};
 
 pub use api::{ApiSection, ProxyProtocolBehavior};
@@ -92,6 +92,16 @@ pub struct Config {
     /// keys.
     #[serde(default, rename = "seal", skip_serializing_if = "Vec::is_empty")]
     pub seals: Vec<Seal>,
+}
+
+impl Config {
+    /// A new configuration, with the keys that this process's environment sets.
+    pub(crate) fn with_variables(&self) -> Result<Self, ConfigError> {
+        Environment::of_process().parse(&self.to_toml(), |message| ConfigError::Value {
+            key: "the new configuration",
+            message,
+        })
+    }
 }
 
 impl From<ProxyError> for ConfigError {

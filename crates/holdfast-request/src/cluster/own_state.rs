@@ -11,6 +11,7 @@ use holdfast_types::{Date, NodeId};
 use holdfast_wire::{AnsweringNode, response};
 use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
+use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -55,6 +56,10 @@ pub struct SettingsReport {
     pub distrusts_stored_ca: bool,
     /// The key holders' address in the node's copy of the cluster settings.
     pub holder_address: Option<String>,
+    /// The CA certificates of its clients in PEM, if it requires mutual TLS. Nodes that join through it inherit them.
+    pub client_ca_pem: Option<String>,
+    /// See [`AnsweringNode::security_settings`].
+    pub security_settings: BTreeMap<String, Json>,
 }
 
 /// Facts that only this node has.
@@ -151,6 +156,7 @@ impl OwnState {
             pending_reload: Some(report.pending_reload),
             distrusts_stored_ca: Some(report.distrusts_stored_ca),
             holder_webhook_error,
+            security_settings: Some(report.security_settings),
             failing_audit_devices: Some(failing.map(|device| device.accessor).collect()),
         };
         Ok(response(&facts, displayed))

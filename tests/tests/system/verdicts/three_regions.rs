@@ -272,10 +272,22 @@ async fn differing_settings_and_a_stalled_disk_are_reported() {
         .unwrap();
     }
     cluster.node(3).variables = shim.variables();
-    cluster.node(2).variables = vec![("HOLDFAST_CLUSTER_HOME_REGION".into(), "west".into())];
+    cluster.node(2).variables = vec![
+        ("HOLDFAST_CLUSTER_HOME_REGION".into(), "west".into()),
+        (
+            "HOLDFAST_OUTBOUND_TENANT_UNIX_SOCKETS".into(),
+            "true".into(),
+        ),
+    ];
     let cluster = cluster.made_ready().await;
     make_leader(&cluster, 1).await;
     assert_rule_fails("places", "2 of 3 voters are in region test", &cluster).await;
+    assert_rule_fails(
+        "cluster settings",
+        "tenant_unix_sockets: false (nodes: 1, 3)",
+        &cluster,
+    )
+    .await;
     assert_rule_fails(
         "cluster settings",
         "differ in cluster.home_region",

@@ -43,9 +43,13 @@ pub fn variables_in_use() -> Vec<String> {
 
 /// The value of `node.data_dir` in this process's environment. It can be relative.
 pub(crate) fn data_dir_from_environment() -> Option<PathBuf> {
+    from_environment(&["node", "data_dir"]).map(PathBuf::from)
+}
+
+/// The text of the variable that sets a key in this process's environment.
+pub(crate) fn from_environment(key: &[&str]) -> Option<String> {
     let mut settings = Environment::of_process().settings.into_iter();
-    let setting = settings.find(|setting| setting.key.path == ["node", "data_dir"])?;
-    Some(PathBuf::from(setting.text))
+    Some(settings.find(|setting| setting.key.path == key)?.text)
 }
 
 /// A variable that sets a key. It has no `Debug`, because of its value.

@@ -99,7 +99,10 @@ async fn change_member(
     let id = id.map_err(|_| Refusal::field("server_id", "must be the id of a node"))?;
     let status = base.barrier.replica().status();
     if !status.members.iter().any(|member| member.id.0 == id) {
-        return Err(Refusal::field("server_id", "is not a member"));
+        return Err(Refusal::field(
+            "server_id",
+            "is not a member; unlike Vault, Holdfast reports no success then: `holdfast operator members` lists the IDs",
+        ));
     }
     let change = change(NodeId(id));
     plans::change_plans(base, |plans| match change {
@@ -145,7 +148,8 @@ async fn identify(
     let request = CertificateRequest::parse(request).map_err(authority::refused)?;
     let mut guest = read_guest(&request, fields)?;
     let settings = own_state.settings.get();
-    let of_file = own_state.report.lock().of_file.clone();
+    let report = own_state.report.lock().clone();
+    let of_file = &report.of_file;
     for _ in 0..TXN_ATTEMPTS_MAX {
         let mut txn = base.begin(Freshness::Linearizable, DEADLINE).await?;
         let status = base.barrier.replica().status();
@@ -186,6 +190,8 @@ async fn identify(
             "read_leases": of_file.read_leases,
             "read_lease_holders": of_file.read_lease_holders,
             "read_lease_regions": of_file.read_lease_regions,
+            "require_client_cert": report.client_ca_pem.is_some(),
+            "client_ca": report.client_ca_pem,
             "tls_names": tls_names,
             "authority": authority.cert_pem,
             "certificate": certificate.map_err(authority::refused)?,

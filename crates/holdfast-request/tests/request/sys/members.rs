@@ -124,12 +124,15 @@ async fn joining_node_inherits_the_current_settings() {
     };
     cluster.other.0.report_settings(SettingsReport {
         of_file,
+        client_ca_pem: Some("the CAs".to_owned()),
         ..SettingsReport::default()
     });
     let body = request(&invite(&cluster).await, &NodeKey::generate().unwrap());
     let identity = cluster.other.post("", "sys/cluster/join", body).await;
     let identity = identity.data.unwrap();
     assert_eq!(identity["timing"], "wan");
+    assert_eq!(identity["require_client_cert"], true);
+    assert_eq!(identity["client_ca"], "the CAs");
     assert_eq!(identity["home_region"], "north");
     assert_eq!(identity["read_leases"], true);
     assert_eq!(identity["read_lease_holders"], json!([]));

@@ -85,6 +85,7 @@ async fn missing_field_is_not_fine() {
     let cluster = TestCluster::open().await;
     for (field, rule) in [
         ("parked", "jobs"),
+        ("rotations", "jobs"),
         ("includes_child_namespaces", "jobs"),
         ("mounts", "leases"),
         ("state", "leases"),
@@ -285,4 +286,35 @@ async fn rules_that_vaults_capabilities_would_widen_are_listed() {
         )
         .await;
     assert_rule_fails("policies", Weight::Advice, "pki/roles/*", &cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failing_rotation_in_a_child_namespace_is_found() {
+    let cluster = TestCluster::open().await;
+    cluster.set_time_ms(MINUTE_MS).await;
+    // A child namespace may not connect to loopback addresses.
+    let rule =
+        json!({ "webhook_url": "https://127.0.0.1:1/apply", "rotation_schedule": "0 0/6 * * *" });
+    for (path, body) in [
+        ("sys/namespaces/a", json!({})),
+        ("a/sys/mounts/secret", json!({ "type": "kv-v2" })),
+        ("a/secret/data/b", json!({ "data": { "password": "old" } })),
+        ("a/secret/rotation/b", rule),
+    ] {
+        cluster.post(path, body).await;
+    }
+    assert_eq!(
+        cluster.data("a/secret/rotation/b").await["rotation_schedule"],
+        "0 0/6 * * *"
+    );
+    assert!(check(&cluster, "").await.passed.contains(&"jobs"));
+    hours_pass(&cluster, 7 * HOUR_MS).await;
+    assert_rule_fails(
+        "jobs",
+        Weight::Serious,
+        "The rotation at a/secret/rotate/b fails",
+        &cluster,
+    )
+    .await;
+    assert_eq!(cluster.data("sys/jobs").await["rotations"], Json::Null);
 }
