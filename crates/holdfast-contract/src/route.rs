@@ -71,6 +71,9 @@ pub struct Route {
     /// For routes of `sys/` that do the same in all namespaces: the namespace header is ignored, so
     /// that it cannot be used to find out which namespaces exist.
     pub ignores_namespace: bool,
+    /// For routes whose subject is a token that the caller holds: the rule for the route in the token's own namespace also
+    /// applies in those below it.
+    pub follows_token: bool,
     /// Errors that mean "ask again". Callers without permissions in the namespace get them too,
     /// instead of "permission denied".
     pub pending_errors: &'static [&'static str],
@@ -99,6 +102,7 @@ impl Route {
             rewrite: Rewrite::Replaces,
             methods,
             ignores_namespace: false,
+            follows_token: false,
             pending_errors: &[],
             is_repeatable: false,
         }
@@ -164,6 +168,13 @@ impl Route {
     #[must_use]
     pub const fn ignores_namespace(mut self) -> Self {
         self.ignores_namespace = true;
+        self
+    }
+
+    /// See [`Route::follows_token`]. The pattern must have no parameters.
+    #[must_use]
+    pub const fn follows_token(mut self) -> Self {
+        self.follows_token = true;
         self
     }
 

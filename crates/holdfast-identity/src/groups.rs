@@ -283,7 +283,11 @@ fn check_ahead(store: &mut Store<'_>, group: &Group) -> Result<(), Refusal> {
     }
     for id in &group.member_groups {
         if !store.has::<Group>(id)? {
-            return Err(Refusal::field("member_group_ids", UNKNOWN_MEMBER));
+            return Err(members::unknown_member(
+                store,
+                "member_group_ids",
+                UNKNOWN_MEMBER,
+            ));
         }
     }
     Ok(())
@@ -327,7 +331,7 @@ pub(crate) fn set_member_groups(
     }
     for id in &group.member_groups {
         if !before.contains(id) && !change(store, id, |child| child.parents.push(own.clone()))? {
-            return Err(Refusal::field(field, UNKNOWN_MEMBER));
+            return Err(members::unknown_member(store, field, UNKNOWN_MEMBER));
         }
     }
     let above = levels(store, own, |group| &group.parents)?;

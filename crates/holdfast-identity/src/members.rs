@@ -11,6 +11,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_barrier::{FormatGate, Name, ScanGuard, TxnError};
 use holdfast_contract::Refusal;
+use holdfast_types::NamespaceId;
 
 /// Maximum number of direct group memberships per entity.
 pub(crate) const GROUPS_MAX: usize = 1500;
@@ -21,6 +22,16 @@ const CHANGED_AT_ONCE: usize = 1000;
 
 const FIELD: &str = "member_entity_ids";
 const UNKNOWN: &str = "contains an unknown id (invalid entity ID)";
+/// The same for every unknown ID, so that a tenant cannot probe the IDs of other namespaces.
+const ONLY_OWN_NAMESPACE: &str = "unlike in Vault Enterprise, a group cannot have members from a parent namespace: give them a policy there that names this namespace's paths";
+
+/// The refusal of a member that the group's namespace does not have.
+pub(crate) fn unknown_member(store: &Store<'_>, field: &str, text: &str) -> Refusal {
+    if store.namespace == NamespaceId::ROOT {
+        return Refusal::field(field, text);
+    }
+    Refusal::field(field, &format!("{text}; {ONLY_OWN_NAMESPACE}"))
+}
 
 fn directory(store: &Store<'_>, group: &Group) -> Name {
     let members = store.root().with("member").with(group.subject.id.clone());
@@ -98,7 +109,7 @@ impl Changes {
         if changes.is_partial() {
             for id in &changes.added {
                 if !store.has::<Entity>(id)? {
-                    return Err(Refusal::field(FIELD, UNKNOWN));
+                    return Err(unknown_member(store, FIELD, UNKNOWN));
                 }
             }
         }
@@ -149,7 +160,7 @@ fn set_member(
     is_member: bool,
 ) -> Result<(), Refusal> {
     let known = store.get::<Entity>(id)?;
-    let known = known.ok_or_else(|| Refusal::field(FIELD, UNKNOWN))?;
+    let known = known.ok_or_else(|| unknown_member(store, FIELD, UNKNOWN))?;
     let mut entity = with_membership(&known, membership, is_member)?;
     store.put(Some(&*known), &mut entity)
 }

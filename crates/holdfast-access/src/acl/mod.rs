@@ -400,6 +400,21 @@ impl Acl {
             || !path.ends_with('/') && denied(self.rules_for_text(path))
     }
 
+    /// Whether the rule that denies a path would not apply in Vault: its case differs, or its template has no value.
+    #[must_use]
+    pub fn denies_unlike_vault(&self, path: &str) -> bool {
+        if !self.denials {
+            return false;
+        }
+        let deciding = self.rules_for_text(&self.full(path));
+        let is_unresolved = deciding
+            .first()
+            .is_some_and(|rule| rule.pattern.is_unresolved());
+        deciding.capabilities().denies()
+            && !deciding.rules.is_empty()
+            && (is_unresolved || !deciding.exact)
+    }
+
     /// The names of the capabilities on a path, sorted: `["root"]` for everything, `["deny"]` for nothing.
     #[must_use]
     pub fn capabilities(&self, path: &CanonPath) -> Vec<&'static str> {

@@ -3,7 +3,7 @@
 use super::token_create::stricter;
 use super::{caller, find_by_accessor, find_token, given_token, own_token, response, token_roles};
 use crate::token::{Bounds, Valid, renew};
-use holdfast_contract::{Call, Issuer, Refusal, Reply, SysContext, mounts};
+use holdfast_contract::{Call, Issuer, Refusal, Reply, SysContext, mounts, namespaces};
 use std::sync::Arc;
 
 pub(super) fn calling_token(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -43,6 +43,17 @@ fn run(
         return Err(Refusal::Invalid(
             "batch tokens cannot be renewed".to_owned(),
         ));
+    }
+    // The auth method and the limits are those of the token's namespace.
+    if valid.record.namespace != ctx.namespace {
+        let home = namespaces::by_id(ctx.txn, valid.record.namespace)?.ok_or(Refusal::Denied)?;
+        let tokens = mounts::at(ctx.txn, home.id, &ctx.mount.path)?.ok_or(Refusal::Denied)?;
+        let at_home = &mut SysContext {
+            namespace: home.id,
+            namespace_path: &home.path,
+            ..ctx.on_mount(&tokens)
+        };
+        return run(at_home, call, valid, token);
     }
     let increment = call.fields.duration("increment").unwrap_or_default();
     let mut record = (*valid.record).clone();

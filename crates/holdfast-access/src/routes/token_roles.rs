@@ -161,6 +161,7 @@ impl Role {
         no_default: bool,
     ) -> Result<Vec<String>, Refusal> {
         let restricts = !self.allowed.is_empty() || !self.allowed_glob.is_empty();
+        let has_denials = !self.disallowed.is_empty() || !self.disallowed_glob.is_empty();
         let parent_is_root = parent.iter().any(|name| name == "root");
         let mut given = match (requested.is_empty(), restricts) {
             (false, _) => requested.to_vec(),
@@ -193,6 +194,9 @@ impl Role {
                 let why = match denied {
                     true => "a token policy is disallowed by this role",
                     false if restricts => "they must be subset of the role's allowed policies",
+                    false if has_denials && name != "root" => {
+                        "child policies must be subset of parent; unlike in Vault, that also applies to a role with only disallowed policies: set allowed_policies_glob=* on the role to allow all others"
+                    }
                     false => "child policies must be subset of parent",
                 };
                 let text = format!("token policies are not allowed by the role: {why}");

@@ -53,7 +53,8 @@ static TOKEN_ROUTES: &[Route] = &[
             SysMethod::read(token_lookup::calling_token),
             SysMethod::query(token_lookup::calling_token),
         ],
-    ),
+    )
+    .follows_token(),
     Route::new(
         "lookup-accessor",
         "Looks up the token with the given accessor.",
@@ -73,7 +74,8 @@ static TOKEN_ROUTES: &[Route] = &[
         &[OWN_TOKEN, INCREMENT],
         &[SysMethod::write(token_renew::calling_token)],
     )
-    .repeatable(),
+    .repeatable()
+    .follows_token(),
     Route::new(
         "renew-accessor",
         "Renews the token with the given accessor.",
@@ -92,7 +94,8 @@ static TOKEN_ROUTES: &[Route] = &[
         "Revokes the calling token and its children.",
         &[],
         &[SysMethod::write(token_revoke::calling_token)],
-    ),
+    )
+    .follows_token(),
     Route::new(
         "revoke-orphan",
         "Revokes a token but not its children, which become orphans.",

@@ -12,6 +12,7 @@ pub(crate) mod migration;
 pub(crate) mod mount_copies;
 pub(crate) mod mount_retention;
 pub(crate) mod outbound;
+pub(crate) mod own_token;
 pub(crate) mod request;
 mod shared_step;
 pub(crate) mod shedding;

@@ -13,6 +13,21 @@ const READ_PARAMETERS: &str = "allowed_parameters, denied_parameters or required
 const NEEDS_CREATE: &str = "a first write to this path needs `create`; whether it needs `create` or `update` depends on the cluster setting vault_create_update";
 const NEEDS_UPDATE: &str = "every write to this path needs `update`; whether the first needs `create` or `update` depends on the cluster setting vault_create_update";
 
+const NEEDS_SUDO: &str =
+    "unlike in Vault, this path also needs `sudo`; add that capability to the policy's rule for it";
+/// The patterns of the routes that need no `sudo` in Vault.
+const SUDO_UNLIKE_VAULT: [&str; 9] = [
+    "audit-hash/{path*}",
+    "create-orphan",
+    "issuer/{issuer_ref}/sign-self-issued",
+    "locked-users",
+    "locked-users/{mount_accessor}/unlock/{alias_identifier}",
+    "storage/raft/autopilot/configuration",
+    "storage/raft/remove-peer",
+    "storage/raft/snapshot",
+    "storage/raft/snapshot-force",
+];
+
 /// Checks the caller's policies on the normalized path that the handler uses. Returns
 /// the approvals that the request needs, and fills in `audited`.
 pub(super) fn authorize(
@@ -62,15 +77,7 @@ pub(super) fn authorize(
             let found = acl.explain(&path, *capability, &inputs);
             (found.missing.is_none() && (!sudo || found.sudo)).then_some((*capability, found))
         });
-        permitted.ok_or_else(|| {
-            let is_read = call.operation == Operation::Read;
-            match is_read.then(|| acl.explain(&path, Capability::Read, &inputs).missing) {
-                Some(Some(Missing::Parameter(_) | Missing::Value(_))) => {
-                    Refusal::DeniedWith(READ_PARAMETERS)
-                }
-                _ => Refusal::Denied,
-            }
-        })
+        permitted.ok_or_else(|| denial(acl, &path, &inputs, call.operation, any))
     };
     // The advice tells nothing about the record that the refusal itself does not.
     let advising = |needed, other, advice| {
@@ -96,6 +103,28 @@ pub(super) fn authorize(
     let (mfa_methods, approvals) = acl.demands(&path, listing, used);
     holdfast_identity::check_request(ctx, &mfa_methods)?;
     Ok(approvals)
+}
+
+/// Why none of the capabilities is enough, if Vault would not refuse the request for that reason.
+fn denial(
+    acl: &Acl,
+    path: &CanonPath,
+    inputs: &Inputs<'_>,
+    operation: Operation,
+    any: &[Capability],
+) -> Refusal {
+    let missing = |needed: &Capability| acl.explain(path, *needed, inputs).missing;
+    if SUDO_UNLIKE_VAULT.contains(&inputs.route.pattern)
+        && any.iter().any(|needed| missing(needed).is_none())
+    {
+        return Refusal::DeniedWith(NEEDS_SUDO);
+    }
+    match (operation == Operation::Read).then(|| missing(&Capability::Read)) {
+        Some(Some(Missing::Parameter(_) | Missing::Value(_))) => {
+            Refusal::DeniedWith(READ_PARAMETERS)
+        }
+        _ => Refusal::Denied,
+    }
 }
 
 fn full_path(mount: &str, call: &Call, is_directory: bool) -> Result<CanonPath, Refusal> {

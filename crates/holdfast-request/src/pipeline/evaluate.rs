@@ -4,7 +4,7 @@ use super::authorize::{authorize, capabilities};
 use super::steps::{self, Access};
 use crate::base::request::{Request, authenticate_token};
 use crate::base::transactions::WRITE_AGE_MS_MAX;
-use crate::base::{migration, outbound};
+use crate::base::{migration, outbound, own_token};
 use crate::core::Core;
 use crate::sys;
 use holdfast_access::{Acl, TokenRecord, acl_of_caller, tokens};
@@ -23,6 +23,9 @@ const WRONG_MOUNT_TYPE: Refusal = Refusal::Precondition {
     reason: "WRONG_MOUNT_TYPE",
     text: "field \"mount\": is not a KV version 2 mount; use Api.Call for other mounts",
 };
+
+const WIDER_DENIAL: &str = "unlike in Vault, a rule that denies ignores case, and applies to every value of a template for which the token has none; set that value, or narrow the rule";
+const UNKNOWN_NAMESPACE: &str = "the namespace in X-Vault-Namespace does not exist; unlike Vault's community edition, Holdfast does not ignore that header: create the namespace, or unset VAULT_NAMESPACE";
 
 /// The result of an evaluation.
 pub(super) struct Evaluated {
@@ -152,9 +155,42 @@ impl Evaluation<'_, '_> {
             && !self.knows_namespace()?
         {
             tracing::debug!(error = %refusal, "error hidden from an unauthorized caller");
-            return Err(Refusal::Denied.into());
+            return Err(self.denial().into());
         }
-        evaluated
+        match evaluated {
+            Err(Stop::Refused(Refusal::Denied)) => Err(self.denial().into()),
+            evaluated => evaluated,
+        }
+    }
+
+    /// A denial, which names a rule that Vault would not apply. That depends only on the caller's policies and on the text
+    /// of the request, so it does not tell which namespaces and mounts exist.
+    fn denial(&mut self) -> Refusal {
+        let is_open = self
+            .seen
+            .route
+            .is_some_and(|route| route.guard == Guard::Open);
+        if is_open && self.seen.namespace.id == NamespaceId::ROOT {
+            return Refusal::Denied;
+        }
+        let request = self.seen.request;
+        let namespace = match request.given_namespace() {
+            "" => String::new(),
+            given => format!("{given}/"),
+        };
+        let full = format!("{namespace}{}", request.path.as_str());
+        let is_unlike_vault = self.authenticate().is_ok_and(|caller| {
+            let acl = acl_of_caller(self.txn, &caller, &caller.home.path);
+            let path = full.strip_prefix(caller.home.path.as_str());
+            acl.ok()
+                .zip(path)
+                .is_some_and(|(acl, path)| acl.denies_unlike_vault(path))
+        });
+        if is_unlike_vault {
+            Refusal::DeniedWith(WIDER_DENIAL)
+        } else {
+            Refusal::Denied
+        }
     }
 
     fn evaluate(&mut self) -> Result<Evaluated, Stop> {
@@ -239,11 +275,7 @@ impl Evaluation<'_, '_> {
         if !given.is_empty() && sys::ignores_namespace(&self.seen.request.path) {
             given = "";
         }
-        let Some(given) = namespaces::at(self.txn, given)? else {
-            // As in a namespace without rights, see `knows_namespace`.
-            self.authenticate()?;
-            return Err(Refusal::Denied);
-        };
+        let given = self.starting_namespace(given)?;
         let (header, header_path) = (given.id, given.path.clone());
         let found = match namespaces::find_mount(self.txn, given, &self.seen.request.path)? {
             Ok((namespace, mount, rest)) => {
@@ -294,6 +326,26 @@ impl Evaluation<'_, '_> {
         Ok(found)
     }
 
+    /// The namespace to which the path of the request is relative.
+    fn starting_namespace(&mut self, given: &str) -> Result<Arc<Namespace>, Refusal> {
+        let (request, found) = (self.seen.request, namespaces::at(self.txn, given)?);
+        if found.is_none() {
+            let caller = self.authenticate()?;
+            // Other callers get the answer of a namespace without rights, see `knows_namespace`.
+            let acl = acl_of_caller(self.txn, &caller, &format!("{given}/"))?;
+            if acl.grants_below("") {
+                return Err(Refusal::DeniedWith(UNKNOWN_NAMESPACE));
+            }
+        }
+        if own_token::may_run_at_home(request) {
+            let caller = self.authenticate()?;
+            if own_token::runs_at_home(self.txn, request, &caller)? {
+                return Ok(Arc::clone(&caller.home));
+            }
+        }
+        found.ok_or(Refusal::Denied)
+    }
+
     /// A locked namespace accepts only the request that unlocks it.
     fn check_lock(&mut self, found: Option<&(Arc<MountEntry>, CanonPath)>) -> Result<(), Refusal> {
         let unlocks = found.is_some_and(|(mount, rest)| {
@@ -315,12 +367,9 @@ impl Evaluation<'_, '_> {
         if self.seen.namespace.id == NamespaceId::ROOT {
             return Ok(true);
         }
-        let caller = match self.seen.caller.clone() {
-            Some(caller) => Ok(caller),
-            None => self.authenticate(),
-        };
-        let acl =
-            caller.and_then(|caller| acl_of_caller(self.txn, &caller, &self.seen.namespace.path));
+        let acl = self
+            .authenticate()
+            .and_then(|caller| acl_of_caller(self.txn, &caller, &self.seen.namespace.path));
         match acl {
             Ok(acl) => Ok(acl.grants_below("")),
             Err(Refusal::Denied) => Ok(false),
@@ -328,21 +377,36 @@ impl Evaluation<'_, '_> {
         }
     }
 
+    /// Takes one use of a token with limited uses, however often it is called.
     fn authenticate(&mut self) -> Result<Arc<Caller>, Refusal> {
+        if let Some(caller) = &self.seen.caller {
+            return Ok(Arc::clone(caller));
+        }
         let token = self.seen.request.token.as_deref().ok_or(Refusal::Denied)?;
         let (caller, record) = authenticate_token(self.txn, token, self.seen.request.client.ip())?;
         self.seen.token = Some(record);
         Ok(Arc::clone(self.seen.caller.insert(Arc::new(caller))))
     }
 
-    fn rights(&mut self, caller: Option<&Caller>, guard: Guard) -> Result<Acl, Refusal> {
+    fn rights(
+        &mut self,
+        caller: Option<&Caller>,
+        mount: &MountEntry,
+        route: &Route,
+    ) -> Result<Acl, Refusal> {
         let none = || Acl::new(Vec::new());
         let Some(caller) = caller else {
             return Ok(none());
         };
         match acl_of_caller(self.txn, caller, &self.seen.namespace.path) {
             // A wrapping token is used in any namespace. The handlers of these routes check the caller's rights themselves.
-            Err(Refusal::Denied) if !guard.needs_policy() => Ok(none()),
+            Err(Refusal::Denied) if !route.guard.needs_policy() => Ok(none()),
+            Ok(acl) if route.follows_token && caller.home.id != self.seen.namespace.id => {
+                let path = CanonPath::parse(&format!("{}{}", mount.path, route.pattern));
+                let path = path.map_err(|_| Refusal::Internal("path of a route"))?;
+                let needed = capabilities(self.seen.request.operation)[0];
+                own_token::rights(self.txn, caller, acl, &path, needed)
+            }
             acl => acl,
         }
     }
@@ -357,7 +421,7 @@ impl Evaluation<'_, '_> {
         if mount.id == mounts::SYSTEM {
             steps::follow_move(self.txn, self.seen.namespace.id, matched, &mut call)?;
         }
-        let acl = self.rights(caller, matched.route.guard)?;
+        let acl = self.rights(caller, mount, matched.route)?;
         let acl = acl.with_names(&matched.names(&mount.path));
         let (base, seen) = (&self.core.base, &mut *self.seen);
         let mut ctx = SysContext {

@@ -93,7 +93,7 @@ fn exists(ctx: &mut SysContext<'_>, call: &Call) -> Result<bool, Refusal> {
     Ok(target(ctx, call)?.is_some())
 }
 
-fn shown(ctx: &SysContext<'_>, namespace: &Namespace) -> Json {
+fn shown(namespace: &Namespace) -> Json {
     let metadata = namespace.custom_metadata.iter();
     let metadata: Map<String, Json> = metadata
         .map(|(key, value)| (key.clone(), value.as_str().into()))
@@ -101,7 +101,7 @@ fn shown(ctx: &SysContext<'_>, namespace: &Namespace) -> Json {
     json!({
         "id": short_id(namespace),
         "uuid": namespace.id.to_string(),
-        "path": namespace.below(ctx.namespace_path).unwrap_or(&namespace.path),
+        "path": namespace.path,
         "custom_metadata": metadata,
         "locked": !namespace.lock.is_empty(),
     })
@@ -122,7 +122,7 @@ fn list(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     for key in &keys {
         let path = format!("{}{key}", ctx.namespace_path);
         if let Some(namespace) = namespaces::at(ctx.txn, &path)? {
-            info.insert(key.clone(), shown(ctx, &namespace));
+            info.insert(key.clone(), shown(&namespace));
         }
     }
     let mut reply = Reply::keys(keys)?;
@@ -141,7 +141,7 @@ fn list_names(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
 
 fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let found = target(ctx, call)?.ok_or(Refusal::NotFound)?;
-    Ok(Reply::json(shown(ctx, &found)))
+    Ok(Reply::json(shown(&found)))
 }
 
 fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
@@ -180,7 +180,7 @@ fn write(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     } else {
         create(ctx, call, metadata)?
     };
-    Ok(Reply::json(shown(ctx, &namespace)))
+    Ok(Reply::json(shown(&namespace)))
 }
 
 fn create(

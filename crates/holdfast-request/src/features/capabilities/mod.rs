@@ -45,7 +45,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "Shows the capabilities of the calling token on the given paths.",
         PATHS,
         &[SysMethod::query(of_caller)],
-    ),
+    ).follows_token(),
     Route::new(
         "capabilities-accessor",
         "Shows the capabilities of the token with the given accessor on the given paths.",
@@ -57,14 +57,14 @@ pub(crate) static ROUTES: &[Route] = &[
         "Shows the resultant ACL of the calling token.",
         &[],
         &[SysMethod::read(resultant)],
-    ),
+    ).follows_token(),
     Route::new(
         TEST,
         "Shows whether policies allow a request, and which rule decides. Testing anything but the calling token requires `sudo`, \
          or the right to read the policies, the entity and its groups, and to look up the accessor.",
         TEST_FIELDS,
         &[SysMethod::query(test)],
-    ),
+    ).follows_token(),
     preview::ROUTE,
     Route::new(
         "access/{path*}",

@@ -27,7 +27,8 @@ pub(crate) static ROUTES: &[Route] = &[
         &[SysMethod::write(wrap)],
     )
     .repeatable()
-    .payload(),
+    .payload()
+    .follows_token(),
     Route::new(
         "wrapping/unwrap",
         "Returns the wrapped response and revokes the wrapping token.",
@@ -49,7 +50,8 @@ pub(crate) static ROUTES: &[Route] = &[
         "Rewraps a response in a new wrapping token with the same TTL.",
         TOKEN,
         &[SysMethod::write(rewrap)],
-    ),
+    )
+    .follows_token(),
 ];
 
 /// Replaces the routes of the cubbyhole when a wrapping token reads `response`, as Ruby's client does to unwrap.

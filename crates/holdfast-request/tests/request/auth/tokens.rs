@@ -119,3 +119,73 @@ async fn role_creates_tokens_for_allowed_entities() {
         "{text}"
     );
 }
+
+#[tokio::test]
+async fn refusals_that_vault_lacks_name_their_remedy() {
+    let cluster = TestCluster::open().await;
+    cluster
+        .post(
+            "auth/token/roles/nomad",
+            json!({ "disallowed_policies": "server" }),
+        )
+        .await;
+    let nothing = cluster
+        .token(&cluster.node, json!({ "policies": ["default"] }))
+        .await;
+    let token = cluster
+        .token_with(r#"path "*" { capabilities = ["create", "read", "update"] }"#)
+        .await;
+    let task = cluster.node.write(
+        &token,
+        "auth/token/create/nomad",
+        json!({ "policies": ["web"] }),
+    );
+    expect_text(task.await, "allowed_policies_glob=*");
+    cluster
+        .post("sys/mounts/pki", json!({ "type": "pki" }))
+        .await;
+    for (operation, path) in [
+        (Write, "auth/token/create-orphan"),
+        (Write, "pki/issuer/default/sign-self-issued"),
+        (Write, "sys/audit-hash/file"),
+        (Read, "sys/locked-users"),
+        (Write, "sys/locked-users/a/unlock/b"),
+        (Write, "sys/storage/raft/autopilot/configuration"),
+        (Write, "sys/storage/raft/remove-peer"),
+        (Read, "sys/storage/raft/snapshot"),
+        (Write, "sys/storage/raft/snapshot-force"),
+    ] {
+        expect_text(
+            cluster.node.call(&token, operation, path, json!({})).await,
+            "`sudo`",
+        );
+        let refused = cluster
+            .node
+            .call(&nothing, operation, path, json!({}))
+            .await;
+        assert!(
+            matches!(refused, Err(holdfast_contract::Refusal::Denied)),
+            "{path}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn denial_that_vault_lacks_says_so_whether_or_not_the_mount_exists() {
+    let cluster = TestCluster::open().await;
+    let rules = r#"path "+/*" { capabilities = ["read"] }
+        path "+/admin" { capabilities = ["deny"] }
+        path "+/of/{{identity.entity.name}}" { capabilities = ["deny"] }"#;
+    let token = cluster.token_with(rules).await;
+    for mount in ["kv", "missing"] {
+        for (path, differs) in [("admin", false), ("Admin", true), ("of/ann", true)] {
+            let refusal =
+                expect_refusal(cluster.node.read(&token, &format!("{mount}/{path}")).await);
+            assert_eq!(
+                refusal.to_string().contains("unlike in Vault"),
+                differs,
+                "{mount}/{path}"
+            );
+        }
+    }
+}

@@ -55,7 +55,7 @@ async fn capabilities_and_tests_agree_with_requests() {
                 .await;
             let shown = &shown.data.unwrap()["capabilities"];
             let answer = kv.call(&token, *operation, path, body.clone()).await;
-            let allowed = !matches!(answer, Err(Refusal::Denied));
+            let allowed = !matches!(answer, Err(Refusal::Denied | Refusal::DeniedWith(_)));
             assert_eq!(told["allowed"], allowed, "{body_shown}: {told:?}");
             let has = shown.as_array().unwrap().contains(&json!(name));
             assert!(has || !allowed, "{body_shown}: {shown}");

@@ -416,3 +416,128 @@ async fn strangers_cannot_detect_namespaces() {
         expect_ok(unwrapped.await);
     }
 }
+
+/// A login in the root namespace that can read `team/kv/`.
+async fn parent_token(cluster: &TestCluster) -> String {
+    create(cluster, "", "team").await;
+    mount_kv(cluster, "team").await;
+    cluster
+        .policy(
+            &cluster.node,
+            "p",
+            r#"path "team/kv/*" { capabilities = ["read"] }"#,
+        )
+        .await;
+    cluster
+        .post("sys/auth/userpass", json!({ "type": "userpass" }))
+        .await;
+    cluster
+        .post(
+            "auth/userpass/users/ann",
+            json!({ "password": "p", "policies": "p" }),
+        )
+        .await;
+    let login = cluster
+        .node
+        .post("", "auth/userpass/login/ann", json!({ "password": "p" }));
+    login.await.auth.unwrap().client_token
+}
+
+#[tokio::test]
+async fn parents_token_manages_itself_in_a_child_namespace() {
+    let cluster = TestCluster::open().await;
+    let (node, token) = (&cluster.node, parent_token(&cluster).await);
+    let in_team = async |operation, path: &str, body| {
+        node.call_in("team", &token, operation, path, body).await
+    };
+    for (operation, path) in [
+        (Read, "auth/token/lookup-self"),
+        (Write, "auth/token/renew-self"),
+        (Read, "sys/internal/ui/resultant-acl"),
+    ] {
+        expect_ok(in_team(operation, path, json!({})).await);
+        expect_ok(
+            node.call(&token, operation, &format!("team/{path}"), json!({}))
+                .await,
+        );
+    }
+    let asked = in_team(Write, "sys/capabilities-self", json!({ "paths": "kv/a" })).await;
+    assert_eq!(expect_ok(asked).data.unwrap()["kv/a"], json!(["read"]));
+    node.wrapped(&token, Write, "team/sys/wrapping/wrap", json!({ "a": 1 }))
+        .await;
+    expect_ok(in_team(Write, "cubbyhole/a", json!({ "a": 1 })).await);
+    assert_eq!(node.data(&token, "cubbyhole/a").await["a"], 1);
+    expect_denied(in_team(Write, "auth/token/create", json!({})).await);
+    expect_denied(in_team(Write, "sys/tools/random", json!({})).await);
+
+    let twice = cluster
+        .token(node, json!({ "policies": ["p"], "num_uses": 2 }))
+        .await;
+    let bare = cluster
+        .token(
+            node,
+            json!({ "policies": ["p"], "no_default_policy": true }),
+        )
+        .await;
+    for (token, is_allowed) in [
+        (&twice, true),
+        (&twice, true),
+        (&twice, false),
+        (&bare, false),
+    ] {
+        let found = node.call_in("team", token, Read, "auth/token/lookup-self", json!({}));
+        assert_eq!(found.await.is_ok(), is_allowed);
+    }
+
+    cluster
+        .post("sys/namespaces/api-lock/lock/team", json!({}))
+        .await;
+    expect_ok(in_team(Write, "auth/token/revoke-self", json!({})).await);
+    expect_denied(node.read(&token, "auth/token/lookup-self").await);
+}
+
+#[tokio::test]
+async fn parent_renews_the_login_of_a_child_namespace() {
+    let cluster = TestCluster::open().await;
+    create(&cluster, "", "team").await;
+    cluster
+        .post("team/sys/auth/userpass", json!({ "type": "userpass" }))
+        .await;
+    let password = json!({ "password": "p" });
+    cluster
+        .post("team/auth/userpass/users/ann", password.clone())
+        .await;
+    let login = cluster
+        .node
+        .post("", "team/auth/userpass/login/ann", password)
+        .await;
+    cluster
+        .post(
+            "auth/token/renew",
+            json!({ "token": login.auth.unwrap().client_token }),
+        )
+        .await;
+}
+
+#[tokio::test]
+async fn differences_of_namespaces_are_named() {
+    let cluster = TestCluster::open().await;
+    let (node, root) = (&cluster.node, &cluster.root);
+    let token = parent_token(&cluster).await;
+    create(&cluster, "team", "dev").await;
+    assert_eq!(
+        cluster.data("team/sys/namespaces/dev").await["path"],
+        "team/dev/"
+    );
+    let entity = node.data(&token, "auth/token/lookup-self").await["entity_id"].clone();
+    for field in ["member_entity_ids", "member_group_ids"] {
+        let group = cluster.write("team/identity/group", json!({ field: [entity] }));
+        expect_text(group.await, "parent namespace");
+    }
+    let mounts = async |token: &str| {
+        node.call_in("tema", token, Read, "sys/mounts", json!({}))
+            .await
+    };
+    expect_text(mounts(root).await, "VAULT_NAMESPACE");
+    assert!(matches!(mounts(&token).await, Err(Refusal::Denied)));
+}
