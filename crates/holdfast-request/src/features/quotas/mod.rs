@@ -20,8 +20,8 @@ pub(crate) mod routes;
 pub(crate) use grouping::Grouping;
 pub use rate_limit::RateState;
 
-use crate::base::Base;
 use crate::base::request::{Request, authenticate};
+use crate::base::{Base, own_token};
 use crate::features::quotas::rate_limit::{Counters, Rate};
 use crate::seal::holders::OPEN_PATHS;
 use holdfast_access::acl_of_caller;
@@ -33,7 +33,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -268,14 +268,14 @@ impl Quotas {
         self.group_by.get(name).copied().unwrap_or_default()
     }
 
-    /// The most specific rate limit. `role` finds the role of a login, and `namespace` that of the request, if a quota
+    /// The most specific rate limits. Several can be equally specific, for example after a remount. `role` finds the role of a login, and `namespace` that of the request, if a quota
     /// needs them.
-    fn rate_for(
+    fn rates_for(
         &self,
         path: &str,
         role: impl FnOnce() -> Option<String>,
         namespace: impl FnOnce() -> Option<NamespaceId>,
-    ) -> Option<&RateQuota> {
+    ) -> Vec<&RateQuota> {
         let covering = || self.rates.iter().filter(|quota| covers(&quota.path, path));
         let needs_role = covering().any(|quota| !quota.role.is_empty());
         let role = if needs_role { role() } else { None };
@@ -288,14 +288,31 @@ impl Quotas {
                 && namespace.is_some_and(|namespace| quota.namespace != Some(namespace));
             by_role && !elsewhere
         };
-        covering().filter(applies).max_by_key(|quota| {
+        let rank = |quota: &RateQuota| {
             let exact = !quota.path.ends_with(['*', '/']);
             (!quota.role.is_empty(), quota.path.len(), exact)
-        })
+        };
+        let mut found: Vec<&RateQuota> = covering().filter(applies).collect();
+        let best = found.iter().map(|quota| rank(quota)).max();
+        found.retain(|quota| Some(rank(quota)) == best);
+        found
+    }
+
+    /// All settings of a rate limit.
+    fn rate(&self, name: &str) -> Option<(&RateQuota, Grouping)> {
+        let at = self
+            .rates
+            .binary_search_by(|quota| (*quota.name).cmp(name))
+            .ok()?;
+        Some((&self.rates[at], self.grouping(name)))
     }
 }
 
 impl RateQuota {
+    pub(crate) fn has_scope_of(&self, other: &Self) -> bool {
+        self.role == other.role && self.path.to_lowercase() == other.path.to_lowercase()
+    }
+
     /// Whether it limits a namespace, but not those below it.
     const fn is_for_one_namespace(&self) -> bool {
         self.namespace.is_some() && !self.inheritable
@@ -363,14 +380,20 @@ impl Limiter {
             return Ok(());
         }
         let quotas = self.quotas(&base.barrier);
+        if quotas.values().all(|(_, quotas)| quotas.rates.is_empty()) {
+            return Ok(());
+        }
+        let home = home_of(&base.barrier, request);
+        let at_home = home
+            .as_ref()
+            .map(|home| format!("{}{}", home.path, request.path.as_str()));
+        let full = at_home.as_deref().unwrap_or(full);
         let global = quotas.get("").map(|(_, quotas)| quotas);
-        if quotas.values().all(|(_, quotas)| quotas.rates.is_empty())
-            || global.is_some_and(|global| {
-                let path = normal_path(full);
-                let mut exempt = global.exempt.iter().chain(&global.absolute_exempt);
-                exempt.any(|pattern| covers(pattern, &path))
-            })
-        {
+        if global.is_some_and(|global| {
+            let path = normal_path(full);
+            let mut exempt = global.exempt.iter().chain(&global.absolute_exempt);
+            exempt.any(|pattern| covers(pattern, &path))
+        }) {
             return Ok(());
         }
         let headers = global.is_some_and(|global| global.headers);
@@ -380,29 +403,35 @@ impl Limiter {
             let Some((id, set_there)) = quotas.get(namespace) else {
                 continue;
             };
-            let found = set_there.rate_for(
+            let found = set_there.rates_for(
                 &normal_path(path),
                 || login_role(base, request),
-                || namespace_of(&base.barrier, request),
+                || {
+                    home.as_ref()
+                        .map(|home| home.id)
+                        .or_else(|| namespace_of(&base.barrier, request))
+                },
             );
-            let Some(quota) = found else { continue };
-            let grouping = set_there.grouping(&quota.name);
-            let (client, rate) = grouping.client(quota.rate, request.client.ip(), || {
-                entity_of(&base.barrier, request)
-            });
-            let counted = (*id, Arc::clone(&quota.name), client);
-            let mut counters = self.counters.lock();
-            let (state, allowed) = counters.take(counted, quota.per_client(rate), Instant::now());
-            drop(counters);
-            let refused = !allowed && !is_operator(&base.barrier, request, namespace, path);
-            let is_closest =
-                |known: &RateState| refused || headers && state.remaining < known.remaining;
-            if shown.as_ref().map_or(refused || headers, is_closest) {
-                *shown = Some(state);
-            }
-            if refused {
-                let text = "rate limit quota exceeded".to_owned();
-                return Err(Refusal::RateLimited(text));
+            for quota in found {
+                let grouping = set_there.grouping(&quota.name);
+                let (client, rate) = grouping.client(quota.rate, request.client.ip(), || {
+                    entity_of(&base.barrier, request)
+                });
+                let counted = (*id, Arc::clone(&quota.name), client);
+                let mut counters = self.counters.lock();
+                let (state, allowed) =
+                    counters.take(counted, quota.per_client(rate), Instant::now());
+                drop(counters);
+                let refused = !allowed && !is_operator(&base.barrier, request, namespace, path);
+                let is_closest =
+                    |known: &RateState| refused || headers && state.remaining < known.remaining;
+                if shown.as_ref().map_or(refused || headers, is_closest) {
+                    *shown = Some(state);
+                }
+                if refused {
+                    let text = "rate limit quota exceeded".to_owned();
+                    return Err(Refusal::RateLimited(text));
+                }
             }
         }
         Ok(())
@@ -455,10 +484,38 @@ impl Limiter {
         let mut known = self.known.lock();
         // A sealed node keeps the quotas that it knows.
         if let Some(found) = found.filter(|_| unseal == known.unseal) {
+            let changed = changed_rates(&known.quotas, &found);
+            if !changed.is_empty() {
+                self.counters.lock().forget(&changed);
+            }
             known.quotas = Arc::new(found);
         }
         Arc::clone(&known.quotas)
     }
+}
+
+/// The rate limits that were changed or deleted. Their counts and blocks must not outlive them.
+fn changed_rates(before: &ByNamespace, now: &ByNamespace) -> BTreeSet<(NamespaceId, Arc<str>)> {
+    let mut changed = BTreeSet::new();
+    for (path, (id, old)) in before {
+        let new = now.get(path).map(|(_, new)| new);
+        let names = old.rates.iter().map(|quota| &quota.name);
+        let names = names.filter(|name| old.rate(name) != new.and_then(|new| new.rate(name)));
+        changed.extend(names.map(|name| (*id, Arc::clone(name))));
+    }
+    changed
+}
+
+/// The token's namespace, if the request runs there in spite of its header, as far as this node knows.
+fn home_of(barrier: &Barrier, request: &Request) -> Option<Arc<Namespace>> {
+    if !own_token::may_run_at_home(request) {
+        return None;
+    }
+    let mut txn = barrier.begin_local().ok()?;
+    let caller = authenticate(&mut txn, request).ok()?;
+    own_token::runs_at_home(&mut txn, request, &caller)
+        .ok()?
+        .then_some(caller.home)
 }
 
 /// Reads the quotas of all namespaces that have rate limits. Uses a transaction for each, because the size of one is
@@ -584,18 +641,23 @@ mod tests {
             ("kv/", ""),
             ("kv/a/*", ""),
             ("kv/a/b", ""),
+            ("two/", ""),
+            ("TWO/", ""),
             ("auth/approle/", ""),
             ("auth/approle/", "web"),
         ]);
         let found = |path: &str, role: Option<&str>| {
-            let quota = quotas
-                .rate_for(path, || role.map(str::to_owned), || None)
-                .unwrap();
-            quota.name.to_string()
+            let found = quotas.rates_for(path, || role.map(str::to_owned), || None);
+            found
+                .iter()
+                .map(|quota| &*quota.name)
+                .collect::<Vec<_>>()
+                .join(" ")
         };
         for (path, role, expected) in [
             ("sys/mounts", None, "|"),
             ("kvx/a", None, "|"),
+            ("two/a", None, "two/| TWO/|"),
             ("kv/x", None, "kv/|"),
             ("kv/a/x", None, "kv/a/*|"),
             ("kv/a/b", None, "kv/a/b|"),

@@ -4,7 +4,7 @@
 //! that a flood from many addresses does not affect the others.
 
 use holdfast_types::NamespaceId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +28,7 @@ const CLIENTS_MAX: usize = 50_000;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a quota allows each client.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Rate {
     /// Number of requests per interval.
     pub(crate) limit: u64,
@@ -39,6 +39,8 @@ pub(crate) struct Rate {
 
 #[derive(Clone, Copy)]
 struct Counter {
+    /// A request that overlaps with a change of the quota can leave a counter of the previous rate.
+    rate: Rate,
     /// When the interval or block ends.
     until: Instant,
     used: u64,
@@ -71,12 +73,13 @@ impl Counters {
             key.2 = Client::Shared;
         }
         let fresh = Counter {
+            rate,
             until: now + rate.interval,
             used: 0,
             blocked: false,
         };
         let counter = self.clients.entry(key).or_insert(fresh);
-        if counter.until <= now {
+        if counter.until <= now || counter.rate != rate {
             *counter = fresh;
         }
         let allowed = !counter.blocked && counter.used < rate.limit;
@@ -93,6 +96,12 @@ impl Counters {
             reset_s: left.as_secs() + u64::from(left.subsec_nanos() > 0),
         };
         (state, allowed)
+    }
+
+    /// Deletes the counters of these quotas.
+    pub(crate) fn forget(&mut self, quotas: &BTreeSet<(NamespaceId, Arc<str>)>) {
+        self.clients
+            .retain(|(namespace, name, _), _| !quotas.contains(&(*namespace, Arc::clone(name))));
     }
 
     fn has_room(&mut self, now: Instant) -> bool {

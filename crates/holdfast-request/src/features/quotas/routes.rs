@@ -32,6 +32,8 @@ const VAULT_EXEMPT: [&str; 7] = [
     "sys/unseal",
 ];
 
+const TOKENS_UNCOUNTED: &str = "unlike in Vault, a global or namespace quota counts only the leases of secrets engines, and no tokens; to limit logins, add a lease count quota for each auth method, such as path=auth/approle/";
+
 const NAME: Field = public("name", FieldKind::Text, "Name of the quota.").in_path();
 const INHERITABLE: Field = public(
     "inheritable",
@@ -357,7 +359,7 @@ fn write_rate(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     if replaces {
         quotas.group_by.remove(name);
     }
-    let mut quota = match known {
+    let mut quota = match known.clone() {
         Some(known) if !replaces => known,
         known => RateQuota {
             name: name.into(),
@@ -394,6 +396,16 @@ fn write_rate(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         return Err(Refusal::field("role", text));
     }
     quota.path = target.path;
+    // Pairs that exist are both enforced, and stay writable.
+    if !known.is_some_and(|known| known.has_scope_of(&quota))
+        && let Some(other) = quotas.rates.iter().find(|other| other.has_scope_of(&quota))
+    {
+        let text = format!(
+            "has a rate limit already (quota rule with similar properties exists under the name {:?}); change or delete that one",
+            other.name
+        );
+        return Err(Refusal::field("path", &text));
+    }
     let grouping = grouping(call, quotas.grouping(name))?;
     quotas.group_by.remove(name);
     if grouping != Grouping::default() {
@@ -560,13 +572,16 @@ fn write_leases(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal>
     limits::set(ctx.txn, ctx.namespace, limited, max, |txn| {
         count(txn, limited)
     })?;
+    let warning = scope.mount().is_none().then(|| TOKENS_UNCOUNTED.to_owned());
     quotas.leases.push(LeaseQuota {
         name: name.to_owned(),
         namespace,
         scope,
     });
     quotas.leases.sort_by(|a, b| a.name.cmp(&b.name));
-    store(ctx, &quotas)
+    let mut reply = store(ctx, &quotas)?;
+    reply.warnings.extend(warning);
+    Ok(reply)
 }
 
 fn delete_leases(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {

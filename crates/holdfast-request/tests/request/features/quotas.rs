@@ -364,3 +364,78 @@ async fn group_by_decides_which_requests_share_a_counter() {
         assert_eq!(exceeded(token).await, expected);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn changed_rate_limit_starts_anew() {
+    let cluster = TestCluster::open().await;
+    cluster.post("kv/a", json!({ "v": 1 })).await;
+    let token = cluster.token_with(PERMITS).await;
+    let write = async |name: &str, quota| {
+        cluster
+            .post(&format!("sys/quotas/rate-limit/{name}"), quota)
+            .await;
+        tokio::time::advance(Duration::from_secs(2)).await;
+    };
+    write(
+        "q",
+        json!({ "path": "kv/", "rate": 2, "interval": "1m", "block_interval": "1h" }),
+    )
+    .await;
+    for change in [
+        json!({ "rate": 3 }),
+        json!({ "path": "kv/a", "rate": 3, "interval": "1m", "block_interval": "1h" }),
+    ] {
+        until_limited(&cluster, &token, "kv/a").await;
+        write("other", json!({ "path": "sys/", "rate": 1000 })).await;
+        expect_refusal(cluster.node.read(&token, "kv/a").await);
+        write("q", change).await;
+        cluster.node.data(&token, "kv/a").await;
+    }
+}
+
+#[tokio::test]
+async fn quota_that_would_not_apply_as_written_says_so() {
+    let cluster = TestCluster::open().await;
+    cluster
+        .post(
+            "sys/quotas/rate-limit/first",
+            json!({ "path": "kv/", "rate": 1000 }),
+        )
+        .await;
+    let second = cluster
+        .write(
+            "sys/quotas/rate-limit/second",
+            json!({ "path": "kv", "rate": 1 }),
+        )
+        .await;
+    assert!(expect_refusal(second).to_string().contains("\"first\""));
+    let leases = "sys/quotas/lease-count/q";
+    let global = cluster.post(leases, json!({ "max_leases": 2 })).await;
+    assert!(global.warnings[0].contains("no tokens"));
+    let of_mount = cluster
+        .post(leases, json!({ "path": "kv/", "max_leases": 2 }))
+        .await;
+    assert!(of_mount.warnings.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn namespace_header_does_not_evade_the_rate_limit_of_a_token_route() {
+    let cluster = TestCluster::open().await;
+    let token = cluster.token_with(PERMITS).await;
+    cluster
+        .post(
+            "sys/quotas/rate-limit/q",
+            json!({ "path": "auth/token/", "rate": 1, "interval": "1h" }),
+        )
+        .await;
+    tokio::time::advance(Duration::from_secs(2)).await;
+    let own = "auth/token/lookup-self";
+    until_limited(&cluster, &token, own).await;
+    let refusal = expect_refusal(
+        cluster
+            .node
+            .call_in("any", &token, Read, own, json!({}))
+            .await,
+    );
+    assert!(matches!(refusal, Refusal::RateLimited(_)), "{refusal}");
+}
