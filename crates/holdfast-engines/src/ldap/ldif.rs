@@ -112,6 +112,11 @@ impl<'a> Line<'a> {
     }
 }
 
+/// As in Vault, the controls before `changetype` are not sent.
+pub(crate) fn is_control(line: &str) -> bool {
+    Line::parse(line).is_ok_and(|line| line.is("control"))
+}
+
 /// Whether a value is the name of another entry, as in `member: cn=...`.
 fn starts_like_name(value: &str) -> bool {
     let word = |text: &str| {
@@ -133,7 +138,8 @@ fn change(lines: &[&str], expand: &Expand<'_>) -> Result<Change, &'static str> {
     }
     let dn = first.text(expand)?;
     let mut kind = "add".to_owned();
-    if let Some((line, others)) = rest.split_first()
+    let controls = rest.iter().take_while(|line| is_control(line)).count();
+    if let Some((line, others)) = rest[controls..].split_first()
         && let Ok(line) = Line::parse(line)
         && line.is("changetype")
     {

@@ -13,6 +13,7 @@ use holdfast_contract::{
 use holdfast_types::Date;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use sha2::{Digest as _, Sha256};
 use std::cell::Cell;
 
 /// Vault's template, with limits on the length.
@@ -103,6 +104,12 @@ impl Named for Role {
             .warnings
             .extend(incomplete::check_template(ctx, role.template())?);
         role.check()?;
+        if [&role.creation, &role.deletion, &role.rollback]
+            .iter()
+            .any(|text| text.lines().any(ldif::is_control))
+        {
+            reply = reply.warn("as in Vault, `control:` lines in LDIF have no effect: no control is sent to the directory");
+        }
         Self::ALL.store(ctx, name, &role)?;
         Ok(reply)
     }
@@ -119,6 +126,16 @@ impl Role {
             let changes = example("v_first", field, ldif, password)?;
             if changes.is_empty() && is_required {
                 return Err(Refusal::field(field, "is required"));
+            }
+            // Random values follow from the password, so another one shows where they are used.
+            let again = example("v_first", field, ldif, password.map(|_| "another"))?;
+            if changes
+                .iter()
+                .zip(&again)
+                .any(|(first, second)| first.dn() != second.dn())
+            {
+                let text = "must not have random, uuid or the password in a dn, which deletion_ldif could not repeat; unlike Vault, Holdfast refuses this: use {{.Username}} there";
+                return Err(Refusal::field(field, text));
             }
             let other = example("v_second", field, ldif, password)?;
             let is_fixed = |(first, second): (&Change, &Change)| {
@@ -158,6 +175,7 @@ fn example(
     };
     let values = Values {
         account: &account,
+        lease_path: "",
         issued_ms: 0,
         expires_ms: 0,
     };
@@ -167,17 +185,19 @@ fn example(
 /// What the templates of an account can use. The same for each evaluation.
 struct Values<'a> {
     account: &'a Account,
+    lease_path: &'a str,
     issued_ms: u64,
     expires_ms: u64,
 }
 
 impl<'a> Values<'a> {
-    fn new(account: &'a Account, lease: &Lease, issued: Date) -> Self {
+    fn new(account: &'a Account, lease: &'a Lease, issued: Date) -> Self {
         let expires_ms = lease
             .issued_ms
             .saturating_add(lease.ttl_s.saturating_mul(1000));
         Self {
             account,
+            lease_path: &lease.path,
             issued_ms: issued.unix_ms(),
             expires_ms: issued.unix_ms().saturating_add(
                 expires_ms
@@ -194,12 +214,24 @@ impl<'a> Values<'a> {
         ldif: &str,
         password: Option<&str>,
     ) -> Result<Vec<Change>, Refusal> {
-        let is_random = Cell::new(false);
+        let blocks = Cell::new(0_u64);
+        // Each evaluation must give the same changes, so random values are derived from the lease's ID and password.
+        let fill = |bytes: &mut [u8]| {
+            for part in bytes.chunks_mut(32) {
+                let block = Sha256::new()
+                    .chain_update(b"ldif random")
+                    .chain_update(blocks.replace(blocks.get() + 1).to_be_bytes())
+                    .chain_update(self.lease_path)
+                    .chain_update(password.unwrap_or_default())
+                    .finalize();
+                part.copy_from_slice(&block[..part.len()]);
+            }
+        };
         let facts = Facts {
             display_name: &self.account.display_name,
             role_name: &self.account.role,
             now_ms: self.issued_ms,
-            fill: &|_| is_random.set(true),
+            fill: &fill,
         };
         let seconds = |ms: u64| (ms / 1000).to_string();
         let date = |ms| template::timestamp("2006-01-02T15:04:05Z", ms / 1000);
@@ -215,9 +247,10 @@ impl<'a> Values<'a> {
         fields.extend(password.map(|password| ("Password", password)));
         let changes = ldif::changes(ldif, &|template, insert, budget| {
             let text = template::expand(template, &facts, &fields, insert, budget)?;
-            if is_random.get() {
-                // The removal could not repeat the value.
-                return Err("random and uuid can be used only in the username_template");
+            if blocks.get() > 0 && password.is_none() {
+                return Err(
+                    "unlike in Vault, random and uuid work only in creation_ldif and username_template, because a removal can be repeated",
+                );
             }
             Ok(text)
         });

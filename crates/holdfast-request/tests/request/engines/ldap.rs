@@ -517,3 +517,37 @@ async fn nested_sets_and_last_passwords_are_as_in_vault() {
         assert_eq!(status["alice"]["available"], is_available);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ldif_can_have_random_values_and_control_lines() {
+    let Some(directory) = Directory::start() else {
+        return;
+    };
+    let cluster = open(&directory).await;
+    let role = "ldap/role/team/dev";
+    // The directory refuses equal values of one attribute.
+    let creation = CREATE.replace("sn: ", "sn: {{uuid}}\nsn: {{uuid}}\nsn: {{random 8}}\nsn: ");
+    let deletion = REMOVE.replace(
+        "changetype: delete",
+        "control: 1.2.840.113556.1.4.805 true\nchangetype: delete",
+    );
+    let written = cluster
+        .post(
+            role,
+            json!({ "creation_ldif": creation, "deletion_ldif": deletion }),
+        )
+        .await;
+    assert!(written.warnings[0].contains("control:"));
+    let lease = expect_ok(credentials(&cluster).await).lease.unwrap();
+    assert_eq!(accounts(&directory).await, (1, 1));
+    cluster
+        .post("sys/leases/revoke", json!({ "lease_id": lease.lease_id }))
+        .await;
+    assert_eq!(accounts(&directory).await, (0, 0));
+    for (field, text) in [("creation_ldif", CREATE), ("deletion_ldif", REMOVE)] {
+        let unrepeatable =
+            json!({ field: text.replace("dn: cn={{.Username}}", "dn: cn={{.Username}}{{uuid}}") });
+        let refusal = expect_refusal(cluster.write(role, unrepeatable).await);
+        assert!(refusal.to_string().contains("Vault"), "{refusal}");
+    }
+}
