@@ -11,6 +11,8 @@ use std::sync::Arc;
 pub struct Events {
     /// The first part of their types, such as `kv-v2`.
     pub prefix: &'static str,
+    /// All second parts, such as `data-write`.
+    pub operations: &'static [&'static str],
     /// Finds the events in the records that one transaction changed in a mount.
     pub describe: fn(&[MountChange<'_>]) -> Vec<MountEvent>,
     /// The `data` of the response to the request that made these changes; `None` if it has none.

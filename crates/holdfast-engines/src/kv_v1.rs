@@ -34,6 +34,7 @@ pub static KV_V1: Kind = Kind::new(
 })
 .events(&Events {
     prefix: "kv-v1",
+    operations: &["write", "delete"],
     describe,
     response: |_, _| None,
 });

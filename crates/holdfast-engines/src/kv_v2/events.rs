@@ -7,6 +7,18 @@ use holdfast_contract::{Calendar, Events, MountChange, MountEvent, Object, Recor
 
 pub(super) static EVENTS: Events = Events {
     prefix: "kv-v2",
+    operations: &[
+        "config-write",
+        "data-write",
+        "data-patch",
+        "data-delete",
+        "delete",
+        "undelete",
+        "destroy",
+        "metadata-write",
+        "metadata-patch",
+        "metadata-delete",
+    ],
     describe,
     response: response_to,
 };

@@ -326,6 +326,7 @@ fn has_room(
 /// Events of the mount `sys/`. They name no secret: whoever gets one asks for the finding, and sees what its policies allow.
 pub(crate) static EVENTS: Events = Events {
     prefix: "unusual-access",
+    operations: &["found"],
     describe,
     response: |_, _| None,
 };

@@ -4,7 +4,7 @@ use crate::base::index;
 use holdfast_access::{Capability, acl_of_caller};
 use holdfast_contract::{
     Call, Field, FieldKind, FollowUp, InlineAuth, Refusal, Reply, Route, Subscription, SysContext,
-    SysMethod,
+    SysMethod, pattern,
 };
 
 /// Maximum total size in bytes of the filters of an event subscription. A node keeps thousands in
@@ -95,10 +95,31 @@ fn subscribe(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     if bytes + subscription.event_type.len() + subscription.path.len() > BYTES_MAX {
         return invalid("the type, path and namespaces of a subscription are too long");
     }
+    check_type(ctx, event_type)?;
     Ok(Reply {
         follow_up: Some(FollowUp::Subscribe(subscription)),
         ..Reply::none()
     })
+}
+
+/// A subscriber would take silence for the absence of changes, and a WebSocket cannot carry a warning.
+fn check_type(ctx: &SysContext<'_>, wanted: &str) -> Result<(), Refusal> {
+    let sources = || ctx.kinds.iter().filter_map(|kind| kind.events);
+    let mut types = sources().flat_map(|events| {
+        let operations = events.operations.iter();
+        operations.map(move |operation| format!("{}/{operation}", events.prefix))
+    });
+    if types.any(|sent| pattern::matches(wanted, &sent)) {
+        return Ok(());
+    }
+    let sent: Vec<String> = sources()
+        .map(|events| format!("{}/*", events.prefix))
+        .collect();
+    let text = format!(
+        "matches no event that is ever sent; unlike Vault, Holdfast sends only {}, so poll for other changes",
+        sent.join(", ")
+    );
+    Err(Refusal::field("type", &text))
 }
 
 /// The index after which events are sent. `None` if the given one is not from the cluster's present history.

@@ -239,3 +239,19 @@ async fn useless_subscriptions_are_refused() {
     let refused = try_subscribe(node, &other, "json=true").await.err();
     assert!(matches!(refused, Some(Refusal::Denied)));
 }
+
+#[tokio::test]
+async fn subscription_to_events_that_are_never_sent_is_refused() {
+    let cluster = TestCluster::open().await;
+    for (wanted, is_sent) in [
+        ("database*", false),
+        ("kv-v2/data-wirte", false),
+        ("*/write", true),
+        ("kv-v2/data-patch", true),
+    ] {
+        let subscribed = cluster
+            .read(&format!("sys/events/subscribe/{wanted}?json=true"))
+            .await;
+        assert_eq!(subscribed.is_ok(), is_sent, "{wanted}");
+    }
+}
