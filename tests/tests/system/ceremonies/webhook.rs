@@ -15,6 +15,10 @@ async fn cluster_with_webhook() -> (Cluster, Arc<Mutex<Vec<Json>>>) {
         if request.line.contains("canary-1") {
             return (404, json!({}));
         }
+        // As Google Chat does.
+        if request.line.contains("text-only") && request.body.contains("\"event\"") {
+            return (400, json!({}));
+        }
         kept.lock()
             .unwrap()
             .push(serde_json::from_str(&request.body).unwrap());
@@ -119,5 +123,27 @@ async fn each_event_is_sent_once_while_sealed_and_past_a_broken_node() {
             && !fs::read_to_string(&cluster.nodes[0].log)
                 .unwrap()
                 .contains("canary")
+    );
+}
+
+#[tokio::test]
+async fn chat_that_refuses_unknown_members_gets_the_text() {
+    let (mut cluster, received) = cluster_with_webhook().await;
+    for id in 1..=3 {
+        let file = cluster.dir().join(format!("hook-{id}"));
+        let url = fs::read_to_string(&file).unwrap();
+        fs::write(file, url.replace("canary-", "text-only-")).unwrap();
+    }
+    cluster.initialize(1, 1).await;
+    cluster.unseal(1).await;
+    cluster
+        .root(1)
+        .post("sys/ceremonies/test-webhook", json!({}))
+        .await
+        .expect(200);
+    let last = received.lock().unwrap().pop().unwrap();
+    assert!(
+        last["text"].is_string() && last["event"].is_null(),
+        "{last}"
     );
 }

@@ -112,9 +112,19 @@ impl HolderWebhook {
 
     /// The URL is a credential, so an error has only its host.
     async fn post(&self, body: &Json) -> Result<(), String> {
-        let request = self.settings.request()?.json(body);
+        let mut request = self.settings.request()?.json(body);
+        let late = "the webhook did not answer in time";
         let sent = tokio::time::timeout(SEND_TIME_MAX, request.send()).await;
-        let answer = sent.map_err(|_| "the webhook did not answer in time")?;
+        let mut answer = sent.map_err(|_| late)?;
+        // Some chats, such as Google's, refuse members that they do not know.
+        if answer.as_ref().is_ok_and(|answer| answer.status == 400) {
+            request = self
+                .settings
+                .request()?
+                .json(&serde_json::json!({ "text": body["text"] }));
+            let sent = tokio::time::timeout(SEND_TIME_MAX, request.send()).await;
+            answer = sent.map_err(|_| late)?;
+        }
         answer
             .and_then(|answer| answer.successful())
             .map(drop)
