@@ -32,7 +32,7 @@ impl Directories {
         }
         Err(Refusal::field(
             "options",
-            "the file is not directly in a directory that this node allows; add its directory to `audit.allowed_directories` in the configuration of each node and restart it, or give only a file name",
+            "the file is not directly in a directory that this node allows, which Vault does not require; add its directory to `audit.allowed_directories` in the configuration of each node and restart it, or give only a file name",
         ))
     }
 

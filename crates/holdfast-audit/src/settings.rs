@@ -160,7 +160,7 @@ impl Entry {
             Ok(0) => Ok(None),
             Ok(mode) if mode & !0o064 == 0o600 => Ok(Some(mode)),
             _ => Err(wrong(
-                "`mode` must be 0000, or from 0600 to 0664 without execute permission and without write permission for others",
+                "`mode` must be 0000, or from 0600 to 0664 without execute permission and without write permission for others; unlike Vault, Holdfast refuses other modes",
             )),
         }
     }
@@ -271,7 +271,9 @@ impl Target {
             if !known.contains(&name) {
                 known.retain(|name| *name != IS_STREAM);
                 let known = known.join(", ");
-                return Err(wrong(&format!("{UNKNOWN_OPTION}; it has {known}")));
+                return Err(wrong(&format!(
+                    "{UNKNOWN_OPTION}; it has {known} (unlike Vault, Holdfast refuses others: remove it)"
+                )));
             }
         }
         if !matches!(option("format"), "" | "json" | "ecs") || entry.is_set("log_raw") {
@@ -280,7 +282,9 @@ impl Target {
             ));
         }
         if !matches!(option("hmac_accessor"), "" | "true") {
-            return Err(wrong("accessors are always hashed; remove hmac_accessor"));
+            return Err(wrong(
+                "accessors are always hashed; remove hmac_accessor (unlike Vault, Holdfast never logs them in clear text), and find an accessor with sys/audit-hash",
+            ));
         }
         if entry.kind == "file" {
             entry.mode()?;

@@ -28,7 +28,7 @@ pub(crate) fn pem_list(fields: &Fields, name: &str) -> Result<Vec<String>, Refus
 /// Refuses policies that an auth method must not grant.
 pub(crate) fn check_policies(field: &str, policies: &[String]) -> Result<(), Refusal> {
     if policies.iter().any(|name| name == "root") {
-        let text = "must not contain root: auth methods cannot issue root tokens";
+        let text = "must not contain root: auth methods cannot issue root tokens; unlike Vault, Holdfast refuses that before a login: name other policies";
         return Err(Refusal::field(field, text));
     }
     Ok(())

@@ -190,7 +190,7 @@ fn refuse_unless_default(field: &Field, raw: Json) -> Result<(), Refusal> {
         return Ok(());
     }
     let why = format!(
-        "is not supported; leave it out. {} (compatibility.ignore_unsupported_fields in the node \
+        "is not supported; leave it out. Holdfast lacks this field of Vault. {} (compatibility.ignore_unsupported_fields in the node \
          configuration ignores the field instead)",
         field.help
     );

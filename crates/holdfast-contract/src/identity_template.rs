@@ -104,7 +104,7 @@ enum Part {
 /// A template is not closed, or its name is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a template must be {{{{identity.entity.…}}}} or {{{{identity.groups.…}}}}, ending in id, name or metadata.<key>; only metadata can be followed by `| segments N`, with N from 1 to {SEGMENTS_MAX}"
+    "unlike Vault, Holdfast refuses unknown templates: a template must be {{{{identity.entity.…}}}} or {{{{identity.groups.…}}}}, ending in id, name or metadata.<key>; only metadata can be followed by `| segments N`, with N from 1 to {SEGMENTS_MAX}"
 )]
 pub struct TemplateError;
 

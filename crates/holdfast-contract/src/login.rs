@@ -319,7 +319,7 @@ impl TokenSettings {
         }
         if let Some(mut policies) = texts("token_policies")? {
             if policies.iter().any(|name| name == "root") {
-                let text = "must not contain root: auth methods cannot issue root tokens";
+                let text = "must not contain root: auth methods cannot issue root tokens; unlike Vault, Holdfast refuses that before a login: name other policies";
                 return Err(Refusal::field("token_policies", text));
             }
             // Compared when a token is renewed, so that the order must not matter.

@@ -174,7 +174,12 @@ impl Named for StoredKey {
 fn new_secret(ctx: &Context<'_>, call: &Call) -> Result<Vec<u8>, Refusal> {
     let size = usize::try_from(call.fields.integer("key_size").unwrap_or(20)).ok();
     let size = size.filter(|size| KEY_BYTES.contains(size));
-    let size = size.ok_or_else(|| Refusal::field("key_size", "must be 10 to 128"))?;
+    let size = size.ok_or_else(|| {
+        Refusal::field(
+            "key_size",
+            "must be 10 to 128; unlike Vault, Holdfast refuses shorter keys",
+        )
+    })?;
     let mut secret = vec![0; size];
     ctx.txn.fill_random(&mut secret);
     Ok(secret)

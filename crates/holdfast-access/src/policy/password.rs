@@ -95,7 +95,12 @@ impl PasswordPolicy {
             match key.as_str() {
                 "length" => length = number(value, line)?,
                 "rule" => add_rules(value, line, &mut rules)?,
-                _ => return wrong(line, "expected \"length\" or \"rule\""),
+                _ => {
+                    return wrong(
+                        line,
+                        "expected \"length\" or \"rule\"; unlike Vault, Holdfast refuses other keys: remove it",
+                    );
+                }
             }
         }
         let mut charset: Vec<char> = rules

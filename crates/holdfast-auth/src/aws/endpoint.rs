@@ -30,7 +30,9 @@ pub(super) fn choose(
     let configured = config.endpoint();
     let is_configured = is_signed(&configured);
     if !is_sts && !is_configured {
-        return Err("iam_request_url must be an endpoint of AWS STS, or the configured one");
+        return Err(
+            "iam_request_url must be an endpoint of AWS STS, or the configured one; unlike Vault, Holdfast accepts no other host: set sts_endpoint in config/client",
+        );
     }
     let url = if config.use_sts_region_from_client && (!is_configured || host == GLOBAL_STS) {
         of_region(host, signed_region)?

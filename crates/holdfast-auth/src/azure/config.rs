@@ -181,7 +181,7 @@ impl Config {
         }
         let is_address = is_protected(&self.endpoint) && !self.endpoint.contains(['@', '?', '#']);
         if !self.endpoint.is_empty() && !is_address {
-            let text = "must be a URL such as https://HOST; plain HTTP is allowed only for loopback addresses";
+            let text = "must be a URL such as https://HOST; in Holdfast, plain HTTP is allowed only for loopback addresses";
             return Err(Refusal::field("endpoint", text));
         }
         if !self.ca_pem.is_empty() && !is_ca_pem(&self.ca_pem) {

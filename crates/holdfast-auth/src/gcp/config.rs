@@ -234,7 +234,7 @@ impl Config {
                 continue;
             }
             if !is_protected(short(FIELD, url)?) || url.contains(['@', '?', '#']) {
-                let text = "must be URLs such as https://HOST; plain HTTP is allowed only for loopback addresses";
+                let text = "must be URLs such as https://HOST; unlike in Vault, plain HTTP is allowed only for loopback addresses";
                 return Err(Refusal::field(FIELD, text));
             }
             let before = self.endpoints.insert(service.clone(), url.clone());

@@ -136,7 +136,7 @@ fn authorize(
     }
     if role.kind == Type::Iam && proof.is_identity_token && !role.allow_gce_inference {
         return Err(refused(
-            "the role does not allow GCE inference: allow_gce_inference=false refuses identity tokens of Google",
+            "the role does not allow GCE inference: allow_gce_inference=false refuses identity tokens of Google, unlike in Vault; set it to true to accept them",
         ));
     }
     let describe = Describe(config.account(ctx, "iam")?, proof.subject.clone());

@@ -100,7 +100,7 @@ fn base_url(given: &str) -> Result<String, Refusal> {
         return Ok(String::new());
     }
     if !is_protected(given) || given.contains(['?', '#']) {
-        let text = "must be a URL such as https://github.example.com/api/v3/, because users' tokens are sent there";
+        let text = "must be a URL such as https://github.example.com/api/v3/, because users' tokens are sent there; unlike Vault, Holdfast refuses plain HTTP except on loopback";
         return Err(Refusal::field("base_url", text));
     }
     Ok(format!(

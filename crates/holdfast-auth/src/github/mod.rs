@@ -181,7 +181,7 @@ fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusa
     // An attacker who can change the address must not get the tokens of earlier logins.
     if base_url != config.api().base_url {
         return Err(refused(
-            "base_url has changed since the login, not renewing",
+            "base_url has changed since the login, not renewing; unlike Vault, Holdfast sends no stored token to a new address: log in again",
         ));
     }
     let verified = verify(ctx, &config, token)?;

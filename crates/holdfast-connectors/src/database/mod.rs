@@ -226,7 +226,7 @@ pub enum Error {
     Exists,
     /// Redis runs in cluster mode.
     #[error(
-        "Redis and Valkey in cluster mode are not supported, because each node has its own accounts; use an external plugin that changes all nodes"
+        "Redis and Valkey in cluster mode are not supported by Holdfast, because each node has its own accounts; use an external plugin that changes all nodes"
     )]
     ClusterMode,
     /// The database refused a statement.

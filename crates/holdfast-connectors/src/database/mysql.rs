@@ -283,7 +283,7 @@ pub(super) fn reason(error: &mysql_async::Error, secrets: &[&str]) -> String {
         }
         // MySQL asks for a random plugin if it does not know the user.
         mysql_async::Error::Driver(DriverError::UnknownAuthPlugin { name }) => format!(
-            "the user does not exist, or has an unsupported authentication plugin ({}); use caching_sha2_password",
+            "the user does not exist, or has an unsupported authentication plugin ({}); use caching_sha2_password (Holdfast lacks Vault's sha256_password)",
             without_secrets(name, secrets)
         ),
         mysql_async::Error::Driver(DriverError::CleartextPluginDisabled) => {

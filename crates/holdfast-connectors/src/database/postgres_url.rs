@@ -144,7 +144,7 @@ impl Options {
                 if !value.is_empty() {
                     return Err(Error::UrlOption(
                         name.to_owned(),
-                        "files of the node are never read; use the fields tls_ca, tls_certificate, private_key and password",
+                        "unlike in Vault, files of the node are never read; use the fields tls_ca, tls_certificate, private_key and password",
                     ));
                 }
             }

@@ -262,7 +262,11 @@ impl Scan {
             "password" if !values.hash.is_empty() && self.follows_password() => values.hash,
             "password" => values.password,
             "expiration" => values.expiration,
-            _ => return error("the placeholders are name, password and expiration"),
+            _ => {
+                return error(
+                    "the placeholders are name, password and expiration; unlike Vault, Holdfast does not send others as they are: write a literal as { {word} }",
+                );
+            }
         };
         // Escaping at most doubles the value.
         if self.done.len() + 2 * value.len() > RENDERED_BYTES_MAX {

@@ -40,12 +40,12 @@ tokio::task_local! {
 pub enum Error {
     /// The rules permit no address of the host.
     #[error(
-        "this namespace may not connect to {0}; an operator can allow its address with outbound.allow in the node configuration"
+        "this namespace may not connect to {0}, a restriction that Vault lacks; an operator can allow its address with outbound.allow in the node configuration"
     )]
     Address(String),
     /// A tenant named a Unix socket.
     #[error(
-        "this namespace may not connect to Unix sockets; an operator can allow them with outbound.tenant_unix_sockets in the node configuration"
+        "this namespace may not connect to Unix sockets, a restriction that Vault lacks; an operator can allow them with outbound.tenant_unix_sockets in the node configuration"
     )]
     Socket,
     /// The proxy would resolve the name, so the rules cannot be applied.

@@ -158,7 +158,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         .check_moved("service_account_jwt", is_stored, is_moved)?;
     let url = Url::parse(&config.kubernetes_host).ok();
     if !config.kubernetes_host.is_empty() && url.is_none_or(|url| url.scheme() != "https") {
-        let text = "must be a URL of the form https://HOST:PORT";
+        let text = "must be a URL of the form https://HOST:PORT; unlike Vault, Holdfast refuses plain HTTP";
         return Err(Refusal::field("kubernetes_host", text));
     }
     let ca = input::ca_pem(

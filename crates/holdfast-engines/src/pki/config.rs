@@ -218,7 +218,9 @@ impl CrlConfig {
         for (name, text, least_s) in durations {
             let duration = parse_duration(text).ok();
             if duration.is_none_or(|duration| duration.as_secs() < least_s) {
-                let text = format!("must be a duration of at least {least_s} seconds");
+                let text = format!(
+                    "must be a duration of at least {least_s} seconds, which is Holdfast's minimum"
+                );
                 return Err(Refusal::field(name, &text));
             }
         }
@@ -341,7 +343,10 @@ impl Urls {
         for (name, list) in self.lists() {
             let is_template = |text: &str| self.enable_templating && text.contains("{{");
             if !list.iter().all(|text| is_template(text) || is_url(text)) {
-                return Err(Refusal::field(name, "must contain only URLs"));
+                return Err(Refusal::field(
+                    name,
+                    "must contain only URLs; unlike Vault, Holdfast needs their scheme, such as http://",
+                ));
             }
         }
         Ok(())

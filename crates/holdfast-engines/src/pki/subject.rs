@@ -196,7 +196,7 @@ pub(super) fn key_usages(names: &[String]) -> Result<FlagSet<KeyUsages>, Refusal
     let usages = any_key_usages(names)?;
     // Some clients would accept such a certificate as that of a CA.
     if !usages.is_disjoint(KeyUsages::KeyCertSign | KeyUsages::CRLSign) {
-        let what = "CertSign and CRLSign are only for CAs";
+        let what = "CertSign and CRLSign are only for CAs; unlike Vault, Holdfast refuses them for a leaf: remove them, or use sign-intermediate";
         return Err(Refusal::field("key_usage", what));
     }
     Ok(usages)
@@ -218,7 +218,12 @@ pub(super) fn any_key_usages(names: &[String]) -> Result<FlagSet<KeyUsages>, Ref
             "decipheronly" => KeyUsages::DecipherOnly,
             "certsign" => KeyUsages::KeyCertSign,
             "crlsign" => KeyUsages::CRLSign,
-            _ => return Err(Refusal::field("key_usage", "contains an unknown usage")),
+            _ => {
+                return Err(Refusal::field(
+                    "key_usage",
+                    "contains an unknown usage; unlike Vault, Holdfast does not ignore it: correct or remove it",
+                ));
+            }
         };
     }
     Ok(usages)
@@ -246,7 +251,7 @@ pub(super) fn extended_usages(names: &[String]) -> Result<Vec<ObjectIdentifier>,
                 "netscapeservergatedcrypto" => "2.16.840.1.113730.4.1",
                 "microsoftcommercialcodesigning" => "1.3.6.1.4.1.311.2.1.22",
                 "microsoftkernelcodesigning" => "1.3.6.1.4.1.311.61.1.1",
-                _ => return Err(Refusal::field("ext_key_usage", "contains an unknown usage")),
+                _ => return Err(Refusal::field("ext_key_usage", "contains an unknown usage; unlike Vault, Holdfast does not ignore it: correct it, or use ext_key_usage_oids")),
             },
         ));
     }

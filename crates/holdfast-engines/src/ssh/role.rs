@@ -203,7 +203,7 @@ impl Role {
         }
         let signer = self.algorithm_signer.as_str();
         if !["", "default", "rsa-sha2-256", "rsa-sha2-512"].contains(&signer) {
-            let text = "must be default, rsa-sha2-256 or rsa-sha2-512; OpenSSH refuses ssh-rsa";
+            let text = "must be default, rsa-sha2-256 or rsa-sha2-512; OpenSSH refuses ssh-rsa, and so does Holdfast, unlike Vault";
             return Err(Refusal::field("algorithm_signer", text));
         }
         if self.max_ttl > 0 && self.ttl > self.max_ttl {

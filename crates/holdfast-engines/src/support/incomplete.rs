@@ -52,7 +52,9 @@ pub(crate) fn unique_name(ctx: &Context<'_>, text: &str, role: &str) -> Result<S
 
 pub(crate) fn check_unique(ctx: &Context<'_>, text: &str, role: &str) -> Result<(), Refusal> {
     if !is_unique(ctx, text, role)? {
-        let text = format!("must give names with at least {RANDOM_MIN} random characters");
+        let text = format!(
+            "must give names with at least {RANDOM_MIN} random characters; unlike Vault, Holdfast requires them so that no existing account is replaced: add {{{{random {RANDOM_MIN}}}}}"
+        );
         return Err(Refusal::field("username_template", &text));
     }
     Ok(())

@@ -213,7 +213,9 @@ pub(crate) fn check(template: &str) -> Result<(), Refusal> {
         let (one, other) = (with(0, text)?, with(0x11, text)?);
         let differing = one.bytes().zip(other.bytes()).filter(|(a, b)| a != b);
         if differing.count() < RANDOM_MIN {
-            let text = format!("must give names with at least {RANDOM_MIN} random characters");
+            let text = format!(
+                "must give names with at least {RANDOM_MIN} random characters; unlike Vault, Holdfast requires them so that no existing account is replaced: add {{{{random {RANDOM_MIN}}}}}"
+            );
             return Err(Refusal::field("username_template", &text));
         }
     }

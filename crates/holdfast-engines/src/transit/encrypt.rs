@@ -264,7 +264,7 @@ fn prepare_encrypt(
                 // The nonce repeats for equal plaintexts. With different associated data, two tags would then reveal the
                 // authentication key.
                 if !input.associated.is_empty() {
-                    let what = "cannot be combined with convergent encryption";
+                    let what = "cannot be combined with convergent encryption; unlike Vault, Holdfast refuses that, because it reveals the authentication key: put the data in `context`";
                     return Err(Refusal::field("associated_data", what));
                 }
                 let mut secret = stored.derive(key, &input.context, cipher.key_bytes() + 32)?;

@@ -7,7 +7,7 @@ use super::work::{self, Task, item};
 use data_encoding::{BASE64, BASE64URL_NOPAD};
 use holdfast_contract::{Call, Context, Object, Refusal, Reply};
 use holdfast_keys::der::{ecdsa_to_asn1, ecdsa_to_fixed};
-use holdfast_keys::{Hash, KeyType, PrivateKey, RsaPadding, Scheme};
+use holdfast_keys::{Hash, KeyError, KeyType, PrivateKey, RsaPadding, Scheme};
 use std::sync::Arc;
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
@@ -266,7 +266,7 @@ impl Task for Sign {
                 return Err("the key version has no private key".to_owned());
             }
         };
-        let signature = signature.map_err(|why| why.to_string())?;
+        let signature = signature.map_err(explained)?;
         Ok(Zeroizing::new(signature))
     }
 }
@@ -312,7 +312,7 @@ impl Task for Verify {
                 }
                 for scheme in &signed.schemes {
                     let valid = public.verify(*scheme, &signed.message, &signed.signature);
-                    if valid.map_err(|why| why.to_string())? {
+                    if valid.map_err(explained)? {
                         return Ok(true);
                     }
                 }
@@ -325,6 +325,19 @@ impl Task for Verify {
             Material::Symmetric(_) => Err("the key version cannot verify signatures".to_owned()),
         }
     }
+}
+
+fn explained(why: KeyError) -> String {
+    let advice = match why {
+        KeyError::UnsupportedScheme => {
+            "; unlike Vault, Holdfast has no RSA with sha1 or sha3-224: use sha2-256"
+        }
+        KeyError::HashLength => {
+            "; unlike Vault, Holdfast checks that for ECDSA too: send a digest, or leave out prehashed"
+        }
+        _ => "",
+    };
+    format!("{why}{advice}")
 }
 
 fn check_type(key: &Key, options: Options) -> Result<(), Refusal> {
@@ -426,7 +439,7 @@ pub(super) fn verify(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusa
             }
             _ => Err(Refusal::field(
                 "signature",
-                "or `hmac` is required, but not both",
+                "or `hmac` is required, but not both; unlike Vault, Holdfast does not ignore one of them",
             )),
         }
     })?;

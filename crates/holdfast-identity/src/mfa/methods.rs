@@ -206,7 +206,7 @@ impl MfaMethod {
             "key_size",
             self.key_size,
             |n| KEY_BYTES.contains(n),
-            "10 to 128",
+            "10 to 128; unlike Vault, Holdfast refuses shorter keys",
         )?;
         self.qr_size = number("qr_size", self.qr_size, |n| *n <= QR_SIZE_MAX, "0 to 1024")?;
         self.digits = small(number(

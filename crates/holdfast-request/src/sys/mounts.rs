@@ -164,7 +164,9 @@ fn target(ctx: &SysContext<'_>, call: &Call) -> Result<(String, bool), Refusal> 
             return Err(Refusal::field("path", &text));
         }
         if (ctx.denies)(&format!("sys/{}", call.param("path"))) {
-            return Err(Refusal::Denied);
+            return Err(Refusal::DeniedWith(
+                "a policy denies this path of sys/auth; unlike in Vault, that also applies at sys/mounts/auth: narrow that rule",
+            ));
         }
     }
     Ok((path.to_owned(), tune))
@@ -336,7 +338,12 @@ pub(super) fn new_entry(
             Class::Auth => "is not a known auth method",
             _ => "is not a known secrets engine, or has no such version",
         };
-        Refusal::field("type", &format!("{text}: plugin not found in the catalog"))
+        let others =
+            "Holdfast lacks some of Vault's types: sys/plugins/catalog lists those that it has";
+        Refusal::field(
+            "type",
+            &format!("{text}: plugin not found in the catalog; {others}"),
+        )
     })?;
     let mut entry = MountEntry::new(ctx.txn, path, kind);
     entry.options = options;

@@ -141,7 +141,7 @@ fn check_name(name: &str) -> Result<(), Refusal> {
     } else if name.starts_with("access-control-") {
         "would let other sites read the pages; for the API, use sys/config/cors"
     } else if REFUSED.contains(&name) {
-        "controls the connection, the body, redirects or cookies, and cannot be set"
+        "controls the connection, the body, redirects or cookies, and cannot be set; unlike Vault, Holdfast refuses such headers: set it in a proxy"
     } else {
         return Ok(());
     };

@@ -102,7 +102,7 @@ fn errors_name_block_and_key_but_no_values() {
         ),
         (
             "path \"{{canary}}\" {}",
-            "line 1: a template must be {{identity.entity.…}} or {{identity.groups.…}}, ending in id, name or metadata.<key>; only metadata can be followed by `| segments N`, with N from 1 to 32",
+            "line 1: unlike Vault, Holdfast refuses unknown templates: a template must be {{identity.entity.…}} or {{identity.groups.…}}, ending in id, name or metadata.<key>; only metadata can be followed by `| segments N`, with N from 1 to 32",
         ),
         (
             "path = \"canary\"",

@@ -185,7 +185,7 @@ impl Names {
     }
 
     pub(super) fn add_uri(&mut self, text: &str) -> Result<(), Refusal> {
-        let what = "a URI is not valid, not in normal form, or contains a user name";
+        let what = "a URI is not valid, not in normal form, or contains a user name; unlike Vault, Holdfast needs a lower-case scheme and no `.` or `..` segments";
         let found = uri(text.trim()).ok_or_else(|| invalid("uri_sans", what, text))?;
         add(&mut self.uris, found);
         Ok(())

@@ -59,8 +59,7 @@ pub(crate) fn list(fields: &Fields, field: &str, target: &mut Vec<String>) -> Re
 pub(crate) fn address(fields: &Fields, field: &str, target: &mut String) -> Result<(), Refusal> {
     text(fields, field, target)?;
     if !target.is_empty() && !is_protected(target) {
-        let text =
-            "must be a URL such as https://HOST; plain HTTP is allowed only for loopback addresses";
+        let text = "must be a URL such as https://HOST; in Holdfast, plain HTTP is allowed only for loopback addresses";
         return Err(Refusal::field(field, text));
     }
     Ok(())

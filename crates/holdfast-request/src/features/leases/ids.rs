@@ -33,7 +33,7 @@ pub(super) fn given(call: &Call) -> Result<&str, Refusal> {
         // Policies were checked on the path.
         _ => Err(Refusal::field(
             "lease_id",
-            "differs from the id in the path",
+            "differs from the id in the path; unlike Vault, Holdfast does not let the body replace it: send only one of them",
         )),
     }
 }

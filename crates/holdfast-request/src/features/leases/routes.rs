@@ -108,7 +108,9 @@ const fn older(pattern: &'static str, route: &Route) -> Route {
 pub(super) fn check_older(ctx: &SysContext<'_>, call: &Call) -> Result<(), Refusal> {
     let path = call.path.as_str();
     if !path.starts_with("leases/") && (ctx.denies)(&format!("sys/leases/{path}")) {
-        return Err(Refusal::Denied);
+        return Err(Refusal::DeniedWith(
+            "a policy denies this path of sys/leases; unlike in Vault, that also applies to its older path: narrow that rule",
+        ));
     }
     Ok(())
 }
