@@ -1,7 +1,7 @@
 //! Looking up the records of tokens, and revoking all of one user.
 
 pub use crate::token::create_user_root;
-pub use crate::token::imported::batch::close_batch_keys;
+pub use crate::token::imported::batch::{close_batch_keys, has_batch_keys};
 pub use crate::token::imported::no_state;
 pub use crate::token::imported::service::{is_imported, was_revoked};
 

@@ -7,6 +7,7 @@ use crate::fields::{CustomMetadata, LOGIN_FIELDS, public, update_settings};
 use crate::password::{Hash, PASSWORD_BYTES_MAX, Verify, bcrypt_fault};
 use crate::requests::{display_name, names_below};
 use crate::written::Written;
+use holdfast_contract::held::{HeldSecret, ListHeld, StolenKind};
 use holdfast_contract::{
     Appended, Call, Class, Context, Field, FieldKind, FormatGate, Guard, Issuer, Kind, Login,
     Method, MountHmac, MountName, Object, Refusal, Reply, Route, Stored, TOKEN_POLICIES,
@@ -24,6 +25,7 @@ pub(crate) static USERPASS: Kind = Kind::new(
     "Log in with a username and password.",
     &[ROUTES],
 )
+.held(&[HELD])
 .imports(&[&[crate::import::record(crate::import::put)]])
 .renew_login(renew)
 .resume_login(resume);
@@ -269,3 +271,11 @@ fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusa
     }
     Ok(user.settings.clone())
 }
+
+const HELD: ListHeld = |ctx, scan| {
+    scan.describe(ctx, "user", |name, user: &User| {
+        // The client adds a password.
+        HeldSecret::of(StolenKind::Passwords, format!("users/{name}"), [&user.hash])
+            .rotated_by(format!("users/{name}/password"))
+    })
+};

@@ -158,6 +158,12 @@ impl Context<'_> {
         Txn::unverified_in(self, |ctx| ctx.txn.txn, read)
     }
 
+    /// See [`SysContext::progress`].
+    #[must_use]
+    pub fn progress<T: Clone + 'static>(&self) -> Option<T> {
+        self.lookups.progress.as_deref()?.downcast_ref().cloned()
+    }
+
     /// Cluster time in milliseconds, for deadlines. It is not a date: see [`MountTxn::checked_date`].
     #[must_use]
     pub fn now_ms(&self) -> u64 {

@@ -5,6 +5,7 @@
 
 use crate::context::{Context, Object};
 use crate::events::Events;
+use crate::held::ListHeld;
 use crate::import::{Import, SysImport};
 use crate::lease::Lease;
 use crate::login::{Issuer, Login, TokenSettings};
@@ -71,6 +72,8 @@ pub struct Kind {
     pub rotations: Option<ListRotations>,
     /// Shows the secrets of a mount that clients have stored.
     pub stored: Option<&'static StoredSecrets>,
+    /// List the secrets of a mount that a thief of the state could use, other than leases. `None` if that is unknown.
+    pub held: Option<&'static [ListHeld]>,
     /// Describes changes in its mounts to subscribers.
     pub events: Option<&'static Events>,
     /// Tables of the records that `holdfast migrate` can bring.
@@ -130,6 +133,7 @@ impl Kind {
             jobs: &[],
             rotations: None,
             stored: None,
+            held: None,
             events: None,
             imports: &[],
             sys_imports: &[],
@@ -254,6 +258,13 @@ impl Kind {
     #[must_use]
     pub const fn stored(mut self, secrets: &'static StoredSecrets) -> Self {
         self.stored = Some(secrets);
+        self
+    }
+
+    /// Sets [`Kind::held`].
+    #[must_use]
+    pub const fn held(mut self, lists: &'static [ListHeld]) -> Self {
+        self.held = Some(lists);
         self
     }
 

@@ -13,6 +13,7 @@ mod events;
 mod field;
 pub mod fields;
 mod handler;
+pub mod held;
 mod host;
 mod identity;
 pub mod identity_template;

@@ -24,6 +24,7 @@ pub static KV_V1: Kind = Kind::new(
     "Key-value secrets without versions.",
     &[ROUTES],
 )
+.held(&[crate::kv_v2::leaked::held_unversioned])
 .topics(&[(OBJECTS, RecordTopic::Secrets)])
 .version("1")
 .imports(&[IMPORTS])

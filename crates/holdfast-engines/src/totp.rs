@@ -8,6 +8,7 @@ use crate::support::input;
 use crate::support::named::{self, Named};
 use crate::support::storage::Collection;
 use data_encoding::BASE32_NOPAD;
+use holdfast_contract::held::{HeldSecret, ListHeld, StolenKind};
 use holdfast_contract::{
     Call, Class, Context, Field, Kind, Method, RecordTopic, Refusal, Reply, Route, Stored,
 };
@@ -25,6 +26,7 @@ pub(crate) static TOTP: Kind = Kind::new(
     "Time-based one-time passwords: generate and validate.",
     &[ROUTES],
 )
+.held(&[HELD])
 .topics(&[("key", RecordTopic::TotpKeys)]);
 
 const NAME: Field = in_path("name", "Name of the key.");
@@ -319,3 +321,13 @@ impl Given {
         Ok(given)
     }
 }
+
+const HELD: ListHeld = |ctx, scan| {
+    scan.describe(ctx, "key", |name, stored: &StoredKey| {
+        HeldSecret::of(
+            StolenKind::TotpKeys,
+            format!("keys/{name}"),
+            [&stored.key.secret],
+        )
+    })
+};

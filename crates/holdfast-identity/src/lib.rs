@@ -42,6 +42,7 @@ pub static IDENTITY: Kind = Kind::new(
         oidc::FLOW_ROUTES,
     ],
 )
+.held(&[mfa::HELD, oidc::HELD_KEYS, oidc::HELD_CLIENTS])
 .topics(&[
     ("entity", RecordTopic::Entities),
     ("group", RecordTopic::Groups),

@@ -3,7 +3,7 @@
 use ::der::asn1::{Any, BitString, GeneralizedTime, ObjectIdentifier, OctetString};
 use ::der::{Decode, Encode, Sequence, Tag, TagNumber, Tagged};
 use sha1::Sha1;
-use sha2::{Digest, Sha256};
+use sha2::{Digest, Sha256, Sha384, Sha512};
 use x509_cert::AlgorithmIdentifier;
 use x509_cert::ext::Extensions;
 use x509_cert::serial_number::SerialNumber;
@@ -12,6 +12,24 @@ use x509_cert::serial_number::SerialNumber;
 pub const BASIC: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.48.1.1");
 const SHA1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.14.3.2.26");
 const SHA256: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.2.1");
+const SHA384: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.2.2");
+const SHA512: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.2.3");
+
+fn hash(algorithm: ObjectIdentifier, bytes: &[u8]) -> Option<Vec<u8>> {
+    match algorithm {
+        SHA1 => Some(Sha1::digest(bytes).to_vec()),
+        SHA256 => Some(Sha256::digest(bytes).to_vec()),
+        SHA384 => Some(Sha384::digest(bytes).to_vec()),
+        SHA512 => Some(Sha512::digest(bytes).to_vec()),
+        _ => None,
+    }
+}
+
+/// Every hash by which a request can name a key. The PKI engine stores them in its index.
+pub fn hashes(key: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    let algorithms = [SHA1, SHA256, SHA384, SHA512].into_iter();
+    algorithms.filter_map(move |algorithm| hash(algorithm, key))
+}
 
 /// A request.
 #[derive(Sequence)]
@@ -85,11 +103,7 @@ impl CertificateId {
     /// Whether this is the issuer, given by its encoded name and the content of its public key.
     #[must_use]
     pub fn is_issued_by(&self, issuer: &[u8], key: &[u8]) -> bool {
-        let hash = |bytes: &[u8]| match self.hash.oid {
-            SHA1 => Some(Sha1::digest(bytes).to_vec()),
-            SHA256 => Some(Sha256::digest(bytes).to_vec()),
-            _ => None,
-        };
+        let hash = |bytes: &[u8]| hash(self.hash.oid, bytes);
         hash(issuer).as_deref() == Some(self.name_hash.as_bytes())
             && hash(key).as_deref() == Some(self.key_hash.as_bytes())
     }

@@ -224,4 +224,11 @@ impl FormatGate {
     pub const CARRIED_PROMISES: Self = Self::since(19);
     /// Schedules can save to Azure Blob Storage and Google Cloud Storage, and S3 has more settings.
     pub const MORE_OBJECT_STORES: Self = Self::since(19);
+
+    /// Each PKI issuer and key has its own record, and an index finds it.
+    pub const PKI_ISSUER_RECORDS: Self = Self::since(20);
+    /// The cluster tracks what predates a theft of its state.
+    pub const THEFT_TRACKING: Self = Self::since(20);
+    /// A cron schedule that earlier releases would read differently is stored with a mark.
+    pub const VAULT_CRON: Self = Self::since(20);
 }

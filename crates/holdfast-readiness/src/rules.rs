@@ -349,6 +349,12 @@ fn retired_keys(facts: &Facts, status: &RecoveryStatus, checked: &mut Checked) {
         "if the keys were retired only as a routine: holdfast delete sys/restore/revived-keys";
     if let Some(names) = &status.revived_holders {
         let (weight, what) = match names.join(", ").as_str() {
+            // Then they count as revived even if they have never changed.
+            "" if status.exposed_ca == Some(true) || status.exposed_audit_key == Some(true) => (
+                Weight::Advice,
+                "After a restore from before a key rotation, the key shares count as exposed"
+                    .to_owned(),
+            ),
             "" => (
                 Weight::Advice,
                 "A restore has brought back retired key shares or root keys".to_owned(),

@@ -6,6 +6,7 @@
 mod cluster;
 mod incidents;
 mod nodes;
+pub mod theft;
 pub mod undo;
 
 pub use cluster::{

@@ -41,6 +41,7 @@ const SLOW: &[&str] = &[
     "holdfast --integration vault_link::scripts_for_vault_run_unchanged",
     "node --lib config::descriptors::tests::all_listeners_fit_below_the_ceiling",
     "request --integration engines::pki_crl::expired_revocations_hide_no_others",
+    "request --integration engines::pki_issuers::five_thousand_issuers",
     "request --integration features::audit::canaries_are_in_no_record",
     "request --integration pipeline::long_lists::anomalies_and_incidents_cover",
     "request --integration pipeline::long_lists::incident_covers_all_mounts",

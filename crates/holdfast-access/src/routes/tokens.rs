@@ -14,6 +14,7 @@ pub static TOKENS: Kind = Kind::new(
     "Tokens: create, look up, renew and revoke.",
     &[TOKEN_ROUTES, token_roles::ROUTES, imported::batch::ROUTES],
 )
+.held(&[])
 .sys_imports(&[imported::IMPORTS]);
 
 static TOKEN_ROUTES: &[Route] = &[

@@ -31,6 +31,7 @@ pub(crate) static APPROLE: Kind = Kind::new(
     "Log in with a role ID and a secret ID, for services.",
     &[ROLE_ROUTES, SECRET_ID_ROUTES],
 )
+.held(&[secret_id::held])
 .topics(&[
     ("name", RecordTopic::Logins),
     (secret_id::FOLDER, RecordTopic::Credentials),

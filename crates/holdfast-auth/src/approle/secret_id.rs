@@ -5,6 +5,7 @@ use super::role::{self, Role};
 use crate::requests::names_below;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use holdfast_contract::held::{HeldScan, HeldSecret, PAGE, StolenKind};
 use holdfast_contract::{
     Appended, Calendar, Call, Context, FormatGate, MountHmac, MountName, Refusal, Reply, RestoreId,
     ScanGuard, Stored, TxnError, check_networks, contains_networks, value_of,
@@ -202,6 +203,43 @@ pub(super) fn limited_roles(
                 found.push(role.name);
                 break;
             }
+        }
+    }
+    Ok(found)
+}
+
+/// The next secret IDs of a role. A role that needs none logs in with its role ID.
+pub(super) fn held(ctx: &mut Context<'_>, scan: &mut HeldScan) -> Result<Vec<HeldSecret>, Refusal> {
+    let (guard, mut next) = (ScanGuard::PointInTime, scan.cursor.clone());
+    let Some((_, role)) = ctx
+        .txn
+        .read_below::<Role>(&ctx.root().with("role"), &mut next, 1, guard)?
+        .pop()
+    else {
+        scan.cursor.clear();
+        return Ok(Vec::new());
+    };
+    let (path, mut found) = (format!("role/{}", role.name), Vec::new());
+    let page = ctx
+        .txn
+        .next_below(&names(ctx, &role.key), &mut scan.inner, PAGE, guard)?;
+    if page.len() < PAGE {
+        (scan.cursor, scan.inner) = (next, Vec::new());
+        if !role.bind_secret_id {
+            found.push(
+                HeldSecret::of(StolenKind::SecretIds, &path, [&role.role_id])
+                    .note("needs no secret ID, so change its role ID"),
+            );
+        }
+    }
+    for accessor in page.iter().flatten() {
+        if let Some(secret_id) = load(ctx, &role.key, accessor)? {
+            let body = json!({ "secret_id_accessor": accessor });
+            found.push(
+                HeldSecret::since(StolenKind::SecretIds, &path, secret_id.created_ms)
+                    .note(accessor)
+                    .ended_by(format!("{path}/secret-id-accessor/destroy"), body),
+            );
         }
     }
     Ok(found)

@@ -7,6 +7,7 @@ use crate::short;
 use crate::written::Written;
 use holdfast_connectors::aws::{Account, Key, region};
 use holdfast_connectors::http::is_protected;
+use holdfast_contract::held::{HeldSecret, ListHeld};
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, Fields, FormatGate, InertFields, Method, Object,
     Refusal, Reply, Route, Stored, Value, join,
@@ -407,3 +408,10 @@ fn write_identity(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> 
     config.store(ctx)?;
     Ok(Reply::none())
 }
+
+pub(super) const HELD: ListHeld = |ctx, scan| {
+    scan.describe(ctx, "config", |_, config: &Config| {
+        HeldSecret::connection("config/client", [&config.secret_key])
+            .rotated_by("config/rotate-root")
+    })
+};

@@ -34,6 +34,7 @@ pub(crate) static AWS: Kind = Kind::new(
         role::ROUTES,
     ],
 )
+.held(&[config::HELD])
 .imports(&[&[crate::import::record(import::put)]])
 .renew_login(renew)
 .without_lockout();

@@ -5,6 +5,7 @@ use crate::fields::{ROTATION_FIELDS, public, text};
 use crate::short;
 use holdfast_connectors::azure::{Cloud, Tenant};
 use holdfast_connectors::http::{is_ca_pem, is_protected};
+use holdfast_contract::held::{HeldSecret, ListHeld};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, InertFields, Method, MountName, Refusal, Reply, Route, Stored,
     join,
@@ -259,3 +260,9 @@ fn delete(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.txn.delete(&stored_name(ctx))?;
     Ok(Reply::none())
 }
+
+pub(super) const HELD: ListHeld = |ctx, scan| {
+    scan.describe(ctx, "config", |_, config: &Config| {
+        HeldSecret::connection("config", [&config.client_secret]).rotated_by("rotate-root")
+    })
+};

@@ -28,6 +28,7 @@ pub(crate) static AZURE: Kind = Kind::new(
     "Log in with a managed identity or service principal of Azure.",
     &[config::ROUTES, rotation::ROUTES, role::ROUTES, ROUTES],
 )
+.held(&[config::HELD])
 .since_format(FormatGate::AZURE_AUTH)
 .imports(&[&[crate::import::record(crate::import::put)]])
 .renew_login(renew)

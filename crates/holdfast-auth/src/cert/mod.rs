@@ -38,6 +38,7 @@ pub(crate) static CERT: Kind = Kind::new(
     "Log in with a TLS client certificate.",
     &[ROUTES],
 )
+.held(&[])
 .imports(&[&[crate::import::record(import::put)]])
 .renew_login(renew)
 .without_lockout();

@@ -4,6 +4,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use holdfast_contract::held::{HeldSecret, ListHeld, StolenKind};
 use holdfast_contract::{Call, Context, Refusal, Reply, Stored};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
@@ -164,3 +165,9 @@ impl Authority {
         Ok(params.signed_by(&key, &issuer).map_err(failed)?.pem())
     }
 }
+
+pub(super) const HELD: ListHeld = |ctx, scan| {
+    scan.describe(ctx, "authority", |_, ca: &Authority| {
+        HeldSecret::of(StolenKind::Devices, "devices", [&ca.key])
+    })
+};

@@ -41,6 +41,7 @@ pub(crate) static DEVICE: Kind = Kind::new(
     "Log in with the key of an enrolled laptop or machine.",
     &[ROUTES],
 )
+.held(&[authority::HELD])
 .topics(&[
     (record::FOLDER, RecordTopic::Credentials),
     ("login", RecordTopic::Bookkeeping),

@@ -4,6 +4,7 @@ use crate::fields::{ROTATION_FIELDS, inert_text, list, public, show_inert, text}
 use crate::short;
 use holdfast_connectors::google::{KeyFile, ServiceAccount};
 use holdfast_connectors::http::is_protected;
+use holdfast_contract::held::{HeldSecret, ListHeld};
 use holdfast_contract::{
     Call, Context, Field, FieldKind, Fields, InertFields, Method, Object, Refusal, Reply, Route,
     Stored, join,
@@ -338,3 +339,10 @@ fn update_metadata(
     }
     Ok(())
 }
+
+pub(super) const HELD: ListHeld = |ctx, scan| {
+    scan.describe(ctx, "config", |_, config: &Config| {
+        let keys = config.credentials.iter().map(|own| own.key.pkcs8_der());
+        HeldSecret::connection("config", keys).rotated_by("config/rotate-root")
+    })
+};

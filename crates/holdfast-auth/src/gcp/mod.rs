@@ -32,6 +32,7 @@ pub(crate) static GCP: Kind = Kind::new(
     "Log in as a Google Cloud service account or Compute Engine instance.",
     &[config::ROUTES, rotation::ROUTES, ROUTES, role::ROUTES],
 )
+.held(&[config::HELD])
 .since_format(FormatGate::GCP_AUTH)
 .imports(&[&[crate::import::record(import::put)]])
 .renew_login(renew)

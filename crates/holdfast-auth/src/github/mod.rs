@@ -29,6 +29,7 @@ pub(crate) static GITHUB: Kind = Kind::new(
     "Log in with a GitHub personal access token.",
     &[config::ROUTES, mapping::ROUTES, ROUTES],
 )
+.held(&[])
 .since_format(FormatGate::GITHUB_AUTH)
 .imports(&[&[crate::import::record(config::put)]])
 .renew_login(renew)

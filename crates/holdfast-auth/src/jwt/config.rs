@@ -9,6 +9,7 @@ use crate::written::Written;
 use holdfast_connectors::documents::Document;
 use holdfast_connectors::jwt::{ALGORITHMS, Keys, check_public_keys};
 use holdfast_connectors::oidc::Provider;
+use holdfast_contract::held::{HeldSecret, ListHeld};
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, FormatGate, InertFields, Method, MountName, Refusal,
     Reply, Route, Stored, described, join,
@@ -426,3 +427,12 @@ fn read(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     config.written.show(reply.data.get_or_insert_default(), &[]);
     Ok(reply)
 }
+
+pub(super) const HELD: ListHeld = |ctx, scan| {
+    scan.describe(ctx, "config", |_, config: &Config| {
+        HeldSecret::connection(
+            "config",
+            [&config.client_secret, &config.gsuite_service_account],
+        )
+    })
+};

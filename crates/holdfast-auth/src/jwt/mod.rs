@@ -33,6 +33,7 @@ pub(crate) static JWT: Kind = Kind::new(
     "Log in with a JWT, or in a browser with OIDC.",
     TABLES,
 )
+.held(&[config::HELD])
 .imports(&[&[crate::import::record(config::put)]])
 .renew_login(renew)
 .jobs(browser::JOBS);
@@ -44,6 +45,7 @@ pub(crate) static OIDC: Kind = Kind::new(
     "Log in with OIDC in a browser, or with a JWT.",
     TABLES,
 )
+.held(&[config::HELD])
 .imports(&[&[crate::import::record(config::put)]])
 .renew_login(renew)
 .jobs(browser::JOBS);

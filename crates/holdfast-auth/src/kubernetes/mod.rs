@@ -18,6 +18,7 @@ use annotations::Annotations;
 use holdfast_connectors::http::{Error, is_ca_pem};
 use holdfast_connectors::jwt::{self, Claims, Keys};
 use holdfast_connectors::kubernetes::{Cluster, DOCUMENT_LIMITS, Selector, ServiceAccount};
+use holdfast_contract::held::{HeldSecret, ListHeld};
 use holdfast_contract::pattern::matches;
 use holdfast_contract::{
     AliasMetadata, Appended, BoxFuture, Call, Class, Context, Field, FieldKind, FormatGate, Guard,
@@ -37,6 +38,7 @@ pub(crate) static KUBERNETES: Kind = Kind::new(
     "Log in with a Kubernetes service account.",
     &[ROUTES],
 )
+.held(&[HELD])
 .imports(&[&[crate::import::record(crate::import::put)]])
 .renew_login(renew);
 
@@ -541,3 +543,9 @@ fn renew(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<TokenSettings, Refusa
     let role = role.ok_or_else(|| Refusal::Invalid("the role no longer exists".to_owned()))?;
     Ok(role.settings.clone())
 }
+
+const HELD: ListHeld = |ctx, scan| {
+    scan.describe(ctx, "config", |_, config: &Config| {
+        HeldSecret::connection("config", [&config.reviewer])
+    })
+};

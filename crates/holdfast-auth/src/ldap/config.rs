@@ -7,6 +7,7 @@ use crate::fields::{
 };
 use crate::written::Written;
 use holdfast_connectors::ldap::{Passwords, Server, is_url};
+use holdfast_contract::held::{HeldSecret, ListHeld};
 use holdfast_contract::{
     Appended, Context, Field, FieldKind, Fields, FormatGate, InertFields, Object, Refusal, Stored,
     TokenSettings, join,
@@ -574,3 +575,15 @@ fn update_text(
     }
     Ok(())
 }
+
+pub(super) const HELD: ListHeld = |ctx, scan| {
+    scan.describe(ctx, "config", |_, config: &Config| {
+        HeldSecret::connection("config", [&config.bindpass]).rotated_by("config/rotate-root")
+    })
+};
+
+pub(super) const HELD_KEY: ListHeld = |ctx, scan| {
+    scan.describe(ctx, "config", |_, config: &Config| {
+        HeldSecret::connection("config", [&config.client_tls_key]).note("client_tls_key")
+    })
+};

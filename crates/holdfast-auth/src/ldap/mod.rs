@@ -34,6 +34,7 @@ pub(crate) static LDAP: Kind = Kind::new(
     "Log in with an LDAP username and password.",
     &[ROUTES],
 )
+.held(&[config::HELD, config::HELD_KEY])
 .imports(&[&[import::record(put)]])
 .renew_login(renew);
 

@@ -32,6 +32,7 @@ pub(crate) static AWS: Kind = Kind::new(
     "Dynamic IAM users, STS credentials and static roles for AWS.",
     &[ROUTES],
 )
+.held(&[root::HELD, rotation::held::<StaticRole>])
 .topics(&[
     ("root", RecordTopic::Connections),
     ("static-role", RecordTopic::StaticRoles),

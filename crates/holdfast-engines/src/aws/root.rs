@@ -8,6 +8,7 @@ use crate::support::fields::{
 use crate::support::storage::Singleton;
 use crate::support::{cloud, incomplete, input};
 use holdfast_connectors::aws::{Account, Key, Task};
+use holdfast_contract::held::{HeldSecret, ListHeld};
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, FormatGate, InertFields, Refusal, Reply, Stored,
 };
@@ -318,3 +319,9 @@ pub(super) fn write_terms(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
     TERMS.store(ctx, &terms)?;
     Ok(Reply::none())
 }
+
+pub(super) const HELD: ListHeld = |ctx, scan| {
+    scan.describe(ctx, "root", |_, config: &Root| {
+        HeldSecret::connection("config/root", [&config.secret_key]).rotated_by("config/rotate-root")
+    })
+};

@@ -9,6 +9,7 @@ use crate::support::fields::{
 use crate::support::storage::Singleton;
 use crate::support::{incomplete, input};
 use holdfast_connectors::azure::{Cloud, Tenant};
+use holdfast_contract::held::{HeldSecret, ListHeld};
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, FormatGate, InertFields, Refusal, Reply, Stored,
 };
@@ -265,3 +266,9 @@ pub(super) fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refu
     CONFIG.store(ctx, &config)?;
     Ok(reply)
 }
+
+pub(super) const HELD: ListHeld = |ctx, scan| {
+    scan.describe(ctx, "config", |_, config: &Config| {
+        HeldSecret::connection("config", [&config.client_secret]).rotated_by("rotate-root")
+    })
+};

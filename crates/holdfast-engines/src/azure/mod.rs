@@ -24,6 +24,7 @@ pub(crate) static AZURE: Kind = Kind::new(
     "Dynamic service principals and client secrets for Azure.",
     &[ROUTES],
 )
+.held(&[config::HELD])
 .topics(&[("config", RecordTopic::Connections)])
 .leases(&secret::LEASES)
 .imports(&[import::IMPORTS]);

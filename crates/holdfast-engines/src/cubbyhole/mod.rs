@@ -18,6 +18,7 @@ pub(crate) static CUBBYHOLE: Kind = Kind::new(
     "Private secrets of a token, deleted when the token expires or is revoked.",
     &[ROUTES],
 )
+.held(&[])
 .imports(&[import::IMPORTS])
 .holds_client_data();
 

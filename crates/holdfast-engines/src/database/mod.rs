@@ -41,7 +41,8 @@ pub(crate) static DATABASE: Kind = Kind::new(
     Class::Secret,
     "Dynamic credentials and static roles for PostgreSQL, MySQL, Redis and external database plugins.",
     &[ROUTES],
-).topics(&[("config", RecordTopic::Connections), ("static-role", RecordTopic::StaticRoles), ("static-role-read", RecordTopic::Bookkeeping)])
+)
+.held(&[settings::HELD, rotation::held::<StaticRole>]).topics(&[("config", RecordTopic::Connections), ("static-role", RecordTopic::StaticRoles), ("static-role-read", RecordTopic::Bookkeeping)])
 .leases(&role::LEASES)
 .jobs(&[Job {
     name: ROTATE,

@@ -6,6 +6,7 @@ use crate::rotation::Schedule;
 use crate::support::input;
 use holdfast_connectors::database::plugin::{Database, Program};
 use holdfast_connectors::database::{Server, System};
+use holdfast_contract::held::{HeldSecret, ListHeld};
 use holdfast_contract::{Appended, Fields, FormatGate, InertFields, Object, Refusal, Stored};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -552,6 +553,32 @@ fn without_account_password(url: &str) -> String {
         _ => url.to_owned(),
     }
 }
+
+pub(super) const HELD: ListHeld = |ctx, scan| {
+    let mut found = Vec::new();
+    for (name, connection) in scan.records::<Connection>(ctx, "config")? {
+        let path = format!("config/{name}");
+        let password = HeldSecret::connection(&path, [&connection.password]);
+        found.push(match (connection.deleted, connection.check_can_rotate()) {
+            (true, _) => password.note("deleted, but it still has leases"),
+            (false, Ok(())) => password.rotated_by(format!("rotate-root/{name}")),
+            (false, Err(_)) => password,
+        });
+        let url = &connection.connection_url;
+        let others = [
+            Some(&connection.private_key),
+            Some(url).filter(|url| {
+                !url.contains("{{password}}") && plugin_settings::masked(url) != **url
+            }),
+            Some(&connection.plugin_settings).filter(|_| connection.password.is_empty()),
+        ];
+        found.push(
+            HeldSecret::connection(path, others.into_iter().flatten())
+                .note("a credential other than `password`"),
+        );
+    }
+    Ok(found)
+};
 
 #[cfg(test)]
 mod tests {

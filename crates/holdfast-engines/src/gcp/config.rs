@@ -9,6 +9,7 @@ use crate::support::fields::{
 use crate::support::storage::Singleton;
 use crate::support::{incomplete, input, new_key};
 use holdfast_connectors::google::{Key, KeyFile, ServiceAccount};
+use holdfast_contract::held::{HeldSecret, ListHeld};
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, FormatGate, InertFields, Object, Refusal, Reply,
     Stored,
@@ -255,3 +256,10 @@ pub(super) fn rotate_root(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refu
     CONFIG.store(ctx, &config)?;
     Ok(Reply::again())
 }
+
+pub(super) const HELD: ListHeld = |ctx, scan| {
+    scan.describe(ctx, "config", |_, config: &Config| {
+        HeldSecret::connection("config", config.key.iter().map(PrivateKey::pkcs8_der))
+            .rotated_by("config/rotate-root")
+    })
+};

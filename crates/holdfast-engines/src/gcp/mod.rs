@@ -32,6 +32,7 @@ pub(crate) static GCP: Kind = Kind::new(
     "Access tokens and keys of Google Cloud service accounts.",
     &[ROUTES],
 )
+.held(&[config::HELD, token_key::HELD])
 .topics(&[
     ("config", RecordTopic::Connections),
     ("roleset", RecordTopic::Connections),

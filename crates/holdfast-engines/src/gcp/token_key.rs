@@ -9,6 +9,7 @@ use crate::support::cloud::ask;
 use crate::support::input;
 use crate::support::storage::Collection;
 use holdfast_connectors::google::{ALL_APIS, AccessToken, KeyFile, ServiceAccount};
+use holdfast_contract::held::{HeldSecret, ListHeld};
 use holdfast_contract::{Call, Context, Refusal, Reply, Stored};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -117,3 +118,9 @@ impl TokenKey {
         ask(ctx, by, sign_in)
     }
 }
+
+pub(super) const HELD: ListHeld = |ctx, scan| {
+    scan.describe(ctx, ALL.folder, |account, key: &TokenKey| {
+        HeldSecret::connection(account, [&key.file]).rotated_by(format!("{account}/rotate-key"))
+    })
+};

@@ -17,6 +17,7 @@ use crate::support::storage::Singleton;
 use crate::support::{incomplete, input};
 use holdfast_connectors::http::is_ca_pem;
 use holdfast_connectors::kubernetes::Cluster;
+use holdfast_contract::held::{HeldSecret, ListHeld};
 use holdfast_contract::{
     Call, Class, Context, Kind, Method, RecordTopic, Refusal, Reply, Route, Stored,
 };
@@ -33,6 +34,7 @@ pub(crate) static KUBERNETES: Kind = Kind::new(
     "Dynamic Kubernetes service account tokens, roles and role bindings.",
     &[ROUTES, role::ROUTES, credentials::ROUTES],
 )
+.held(&[HELD])
 .topics(&[("config", RecordTopic::Connections)])
 .leases(&credentials::LEASES);
 
@@ -204,3 +206,9 @@ fn delete(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
     CONFIG.delete(ctx)?;
     Ok(Reply::none())
 }
+
+const HELD: ListHeld = |ctx, scan| {
+    scan.describe(ctx, "config", |_, config: &Config| {
+        HeldSecret::connection("config", [&config.service_account_jwt])
+    })
+};

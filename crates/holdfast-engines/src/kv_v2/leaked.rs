@@ -2,7 +2,10 @@
 
 use super::browse::READ;
 use super::names;
-use holdfast_contract::{Context, Refusal, Replacement};
+use super::record::SecretRecord;
+use crate::kv_v1;
+use holdfast_contract::held::{HeldScan, HeldSecret, PAGE_VALUES_MAX, StolenKind};
+use holdfast_contract::{Context, Refusal, Replacement, ScanGuard};
 use serde_json::Value as Json;
 use std::collections::BTreeSet;
 
@@ -69,11 +72,67 @@ pub(super) fn replacement(
         .map_or(Replacement::Complete, |_| Replacement::Unknown))
 }
 
+/// The secrets that still have a value from before the cut-off, or whose history cannot show the opposite.
+pub(super) fn held(ctx: &mut Context<'_>, scan: &mut HeldScan) -> Result<Vec<HeldSecret>, Refusal> {
+    let mut found = Vec::new();
+    for (path, secret) in scan.records::<SecretRecord>(ctx, "meta")? {
+        let is_inherited = secret.created_ms == ctx.mount.upgraded_ms;
+        if secret.current == 0 || secret.created_ms > scan.cut_off_ms && !is_inherited {
+            continue;
+        }
+        let path = format!("{READ}{path}");
+        let note = match replacement(ctx, &path, scan.cut_off_ms)? {
+            Replacement::Complete => continue,
+            Replacement::Pending => "",
+            Replacement::Unknown | Replacement::Missing => {
+                "cannot be compared with the stolen values"
+            }
+        };
+        found.push(HeldSecret::since(StolenKind::Secrets, path, 0).note(note));
+    }
+    Ok(found)
+}
+
+/// The secrets of KV version 1, also those of an upgraded mount. They have no history, so they are known by their values.
+pub(crate) fn held_unversioned(
+    ctx: &mut Context<'_>,
+    scan: &mut HeldScan,
+) -> Result<Vec<HeldSecret>, Refusal> {
+    const PAGE: usize = 4;
+    let all = kv_v1::name(ctx.root(), "");
+    let page = ctx
+        .txn
+        .next_below(&all, &mut scan.cursor, PAGE, ScanGuard::PointInTime)?;
+    if page.len() < PAGE {
+        scan.cursor.clear();
+    }
+    let mut found = Vec::new();
+    for path in page.iter().map(|segments| segments.join("/")) {
+        let text = ctx.txn.peek(&kv_v1::name(ctx.root(), &path))?;
+        let value = parsed(text.as_deref())?;
+        let mut values = scalars(&value, &|key| !is_address(key));
+        if values.is_empty() {
+            values = scalars(&value, &|_| true);
+        }
+        let route = if ctx.mount.upgraded_ms == 0 { "" } else { READ };
+        let path = format!("{route}{path}");
+        found.push(match values.len() <= PAGE_VALUES_MAX / PAGE {
+            true => HeldSecret::of(StolenKind::Secrets, path, values),
+            false => HeldSecret::since(StolenKind::Secrets, path, 0)
+                .note("has too many values to compare"),
+        });
+    }
+    Ok(found)
+}
+
 /// An incident can have more versions than a read set holds. They change only with the secret's record.
 fn value(ctx: &mut Context<'_>, path: &str, number: u64) -> Result<Json, Refusal> {
-    let text = ctx.txn.peek(&names::value(ctx, path, number))?;
+    parsed(ctx.txn.peek(&names::value(ctx, path, number))?.as_deref())
+}
+
+fn parsed(text: Option<&Vec<u8>>) -> Result<Json, Refusal> {
     // The parser's error is discarded, because it may quote the secret.
-    text.and_then(|text| serde_json::from_slice(&text).ok())
+    text.and_then(|text| serde_json::from_slice(text).ok())
         .ok_or(Refusal::Internal("version of a secret has no value"))
 }
 

@@ -24,7 +24,7 @@ mod events;
 mod fields;
 mod import;
 pub mod inherited;
-mod leaked;
+pub(crate) mod leaked;
 mod merge_patch;
 mod metadata;
 pub mod names;
@@ -52,7 +52,8 @@ pub static KV_V2: Kind = Kind::new(
     Class::Secret,
     "Key-value secrets with versions, soft deletion and check-and-set.",
     &[ROUTES],
-).topics(&[("meta", RecordTopic::Secrets), (crate::kv_v1::OBJECTS, RecordTopic::Secrets), ("data", RecordTopic::Bookkeeping), (names::LAST_READ, RecordTopic::Bookkeeping), ("rotation-read", RecordTopic::Bookkeeping)])
+)
+.held(&[leaked::held, leaked::held_unversioned, crate::rotation::held::<rotation::KvRotation>]).topics(&[("meta", RecordTopic::Secrets), (crate::kv_v1::OBJECTS, RecordTopic::Secrets), ("data", RecordTopic::Bookkeeping), (names::LAST_READ, RecordTopic::Bookkeeping), ("rotation-read", RecordTopic::Bookkeeping)])
 .version("2")
 .path_hint(
     "Invalid path for a versioned K/V secrets engine. Read and write secrets below data/, and list them below metadata/. The `kv` commands, such as `kv put`, add these segments.",

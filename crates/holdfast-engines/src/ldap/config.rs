@@ -8,6 +8,7 @@ use crate::support::fields::{
 use crate::support::storage::Singleton;
 use crate::support::{input, password};
 use holdfast_connectors::ldap::{Passwords, Server, is_url};
+use holdfast_contract::held::{HeldSecret, ListHeld};
 use holdfast_contract::{
     Appended, Call, Context, Field, FieldKind, Fields, FormatGate, InertFields, NewLease, Object,
     Refusal, Reply, Stored,
@@ -489,3 +490,15 @@ pub(super) fn finish_rotation(ctx: &mut Context<'_>) -> Result<Option<String>, R
     CONFIG.store(ctx, &config)?;
     Ok(refused)
 }
+
+pub(super) const HELD: ListHeld = |ctx, scan| {
+    scan.describe(ctx, "config", |_, config: &Config| {
+        HeldSecret::connection("config", [&config.bindpass]).rotated_by("rotate-root")
+    })
+};
+
+pub(super) const HELD_KEY: ListHeld = |ctx, scan| {
+    scan.describe(ctx, "config", |_, config: &Config| {
+        HeldSecret::connection("config", [&config.client_tls_key]).note("client_tls_key")
+    })
+};

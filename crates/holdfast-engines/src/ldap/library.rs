@@ -12,6 +12,7 @@ use crate::support::fields::{duration, flag, in_path, list};
 use crate::support::input;
 use crate::support::named::Named;
 use crate::support::storage::{Collection, Singleton};
+use holdfast_contract::held::{HeldSecret, ListHeld, StolenKind};
 use holdfast_contract::{
     Call, Context, Field, Refusal, Reply, STAMP_AHEAD_MS_MAX, ScanGuard, Stored, normal_name,
 };
@@ -449,3 +450,14 @@ pub(super) fn finish_sets(ctx: &mut Context<'_>) -> Result<Option<u64>, Refusal>
     }
     Ok((length > waiting.len()).then(|| ctx.now_ms()))
 }
+
+pub(super) const HELD: ListHeld = |ctx, scan| {
+    scan.describe(ctx, ACCOUNTS.folder, |name, account: &Account| {
+        HeldSecret::of(
+            StolenKind::StaticRoles,
+            format!("library/{}", account.set),
+            [&account.password],
+        )
+        .note(format!("{name}; a check-in changes its password"))
+    })
+};

@@ -36,6 +36,12 @@ pub(crate) static LDAP: Kind = Kind::new(
     "Dynamic credentials, static roles and service account check-out for LDAP.",
     &[routes::ROUTES],
 )
+.held(&[
+    config::HELD,
+    config::HELD_KEY,
+    library::HELD,
+    rotation::held::<static_role::StaticRole>,
+])
 .topics(&[
     ("config", RecordTopic::Connections),
     ("library-account", RecordTopic::StaticRoles),

@@ -1,33 +1,28 @@
-//! Issuers and keys of the mount.
-//!
-//! One record contains all issuers, because issuing needs the whole chain. It changes only when an operator changes
-//! something, so that concurrent requests for certificates do not conflict. Private keys have records of their own.
+//! Issuers and keys of the mount, and the rules for adding them. [`super::catalog`] stores them.
 
+use super::catalog::{self, Derived, INLINE_MAX, NAME_BYTES_MAX, Term};
 use super::config::Urls;
 use super::keys::kind_of;
 use super::signing::SigningKey;
 use super::x509::{Signed, der, encoded, not_after_s, own_key_id, serial_of};
-use crate::support::storage::Singleton;
 use der::{Decode, Encode};
 use holdfast_contract::{
     Appended, Context, FormatGate, RecordTopic, Refusal, RestoreEffect, Stored,
 };
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use std::sync::Arc;
-use x509_cert::Certificate;
+use std::sync::{Arc, OnceLock};
 use x509_cert::ext::pkix::{AuthorityKeyIdentifier, BasicConstraints, KeyUsage};
+use x509_cert::{Certificate, SubjectPublicKeyInfo};
 
-/// Maximum number of issuers, and of keys, per PKI mount. All of them fit in one record.
-pub(super) const ISSUERS_MAX: usize = 64;
 /// Maximum size of the certificate of a PKI issuer in bytes.
 const CERTIFICATE_BYTES_MAX: usize = 8 * 1024;
 /// Maximum stored size of the settings of a PKI issuer in bytes.
 const SETTINGS_BYTES_MAX: usize = 6 * 1024;
 const _: () = assert!(
-    ISSUERS_MAX * (CERTIFICATE_BYTES_MAX + SETTINGS_BYTES_MAX + 2048)
+    INLINE_MAX * (CERTIFICATE_BYTES_MAX + SETTINGS_BYTES_MAX + 2048)
         <= holdfast_types::limits::RECORD_PLAINTEXT_BYTES_MAX,
-    "all issuers fit in a record"
+    "the issuers without their own records fit in one"
 );
 
 pub(super) const ISSUE: &str = "issuing-certificates";
@@ -40,39 +35,71 @@ pub(super) const ALWAYS_ERR: &str = "always_enforce_err";
 pub(super) const UNKNOWN_ISSUER: &str = "unable to find PKI issuer for reference";
 pub(super) const NO_DEFAULT_ISSUER: &str = "no default issuer currently configured";
 
+/// It changes only when an operator changes something, so that concurrent requests for certificates do not conflict.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Authority {
+    /// The issuers without their own records.
     pub(super) issuers: Vec<Issuer>,
+    /// The keys without their own records.
     pub(super) keys: Vec<KeyInfo>,
     /// Id of the default issuer, empty if there is none.
     pub(super) default_issuer: String,
     pub(super) default_key: String,
     /// New issuers become the default.
     pub(super) follow_latest: bool,
-    /// Ids of the issuers with `disable_name_constraint_checks`. [`IssuerSettings`] cannot grow.
+    /// Ids of the `issuers` with `disable_name_constraint_checks`. [`IssuerSettings`] cannot grow.
     pub(super) unconstrained: Vec<String>,
+    /// The number of issuers with their own records.
+    pub(super) issuer_records: usize,
+    /// The number of keys with their own records.
+    pub(super) key_records: usize,
 }
 
 impl Stored for Authority {
-    const VERSION: u8 = 2;
-    const APPENDED: &'static [Appended] = &[Appended {
-        format: FormatGate::PKI_NAME_CONSTRAINT_CHECKS,
-        members: &["unconstrained"],
-    }];
+    const VERSION: u8 = 3;
+    const APPENDED: &'static [Appended] = &[
+        Appended {
+            format: FormatGate::PKI_NAME_CONSTRAINT_CHECKS,
+            members: &["unconstrained"],
+        },
+        Appended {
+            format: FormatGate::PKI_ISSUER_RECORDS,
+            members: &["issuer_records", "key_records"],
+        },
+    ];
 }
 
-const AUTHORITY: Singleton<Authority> = Singleton::new("authority");
+/// The record of one issuer.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct StoredIssuer {
+    /// `None` once it is deleted. The record stays, so that a restore can name the CA that it revives.
+    pub(super) issuer: Option<Issuer>,
+    pub(super) is_unconstrained: bool,
+}
 
-/// Names the issuers that were revoked, deleted or disabled. See [`holdfast_contract::RecordMeaning`].
-pub(super) fn undone(
-    _: &[String],
-    then: &[u8],
-    now: &[u8],
-) -> Option<Vec<(RecordTopic, RestoreEffect, String)>> {
+impl Stored for StoredIssuer {
+    const VERSION: u8 = 1;
+}
+
+type Undone = Vec<(RecordTopic, RestoreEffect, String)>;
+
+/// Names the issuers in [`Authority`] that were revoked, deleted or disabled. See [`holdfast_contract::RecordMeaning`].
+pub(super) fn undone(_: &[String], then: &[u8], now: &[u8]) -> Option<Undone> {
     let (then, now) = (Authority::from_record(then)?, Authority::from_record(now)?);
+    undone_among(&then.issuers, &now.issuers)
+}
+
+/// Like [`undone`], for a [`StoredIssuer`].
+pub(super) fn issuer_undone(_: &[String], then: &[u8], now: &[u8]) -> Option<Undone> {
+    let then = StoredIssuer::from_record(then)?.issuer;
+    let now = StoredIssuer::from_record(now)?.issuer;
+    undone_among(then.as_slice(), now.as_slice())
+}
+
+fn undone_among(then: &[Issuer], now: &[Issuer]) -> Option<Undone> {
     let mut undone = Vec::new();
-    for old in &then.issuers {
-        let new = now.issuers.iter().find(|new| new.id == old.id);
+    for old in then {
+        let new = now.iter().find(|new| new.id == old.id);
         let named = if old.name.is_empty() {
             &old.id
         } else {
@@ -103,6 +130,28 @@ pub(super) struct KeyInfo {
     pub(super) public: Vec<u8>,
 }
 
+impl Stored for KeyInfo {
+    const VERSION: u8 = 1;
+}
+
+impl KeyInfo {
+    pub(super) fn new(id: &str, name: &str, key: &SigningKey) -> Result<Self, Refusal> {
+        Ok(Self {
+            id: id.to_owned(),
+            name: name.to_owned(),
+            kind: kind_of(key.key_type()).0.to_owned(),
+            public: der(&key.public()?)?,
+        })
+    }
+
+    /// A term that all issuers with this key have.
+    pub(super) fn issuer_term(&self) -> Result<Term, Refusal> {
+        let public = encoded(SubjectPublicKeyInfo::from_der(&self.public))?;
+        let hash = Sha256::digest(public.subject_public_key.raw_bytes());
+        Ok(Term::key_hash(&hash))
+    }
+}
+
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Issuer {
     pub(super) id: String,
@@ -111,11 +160,16 @@ pub(super) struct Issuer {
     pub(super) key: String,
     /// The certificate in DER.
     pub(super) certificate: Vec<u8>,
-    /// Ids of the issuers up to the roots, with cross-signed ones, beginning with this one.
+    /// The ids in [`Authority::chain`], only for nodes of earlier versions.
     pub(super) chain: Vec<String>,
     /// Milliseconds since the Unix epoch; 0 if it was not revoked.
     pub(super) revoked_ms: u64,
     pub(super) settings: IssuerSettings,
+    /// `disable_name_constraint_checks`, which is stored beside the issuer.
+    #[serde(skip)]
+    pub(super) is_unconstrained: bool,
+    #[serde(skip)]
+    pub(super) derived: Arc<OnceLock<Derived>>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -198,6 +252,25 @@ impl Issuer {
         encoded(Certificate::from_der(&self.certificate))
     }
 
+    /// The public key in DER.
+    pub(super) fn public(&self) -> Result<Vec<u8>, Refusal> {
+        der(self.parsed()?.tbs_certificate().subject_public_key_info())
+    }
+
+    /// Whether the certificate's key usage forbids CRLs, so that verifiers would refuse them.
+    pub(super) fn lacks_crl_sign(&self) -> Result<bool, Refusal> {
+        let usage = self.parsed()?.tbs_certificate().get_extension::<KeyUsage>();
+        Ok(matches!(usage, Ok(Some((_, usage))) if !usage.crl_sign()))
+    }
+
+    /// Removes `crl-signing` from the usage if the certificate does not allow it.
+    pub(super) fn limit_usage(&mut self) -> Result<(), Refusal> {
+        if self.lacks_crl_sign()? {
+            self.settings.usage.retain(|usage| usage != SIGN_CRL);
+        }
+        Ok(())
+    }
+
     pub(super) fn may(&self, usage: &str) -> bool {
         let is_revoked = self.revoked_ms > 0 && usage == ISSUE;
         !is_revoked && self.settings.usage.iter().any(|known| known == usage)
@@ -205,49 +278,14 @@ impl Issuer {
 }
 
 impl Authority {
-    /// The issuer with this id or name, or the default one.
-    pub(super) fn issuer(&self, reference: &str) -> Option<&Issuer> {
-        let id = match reference {
-            "" | "default" => self.default_issuer.as_str(),
-            other => other,
-        };
-        let by_id = self.issuers.iter().find(|issuer| issuer.id == id);
-        let named = || self.issuers.iter().find(|issuer| issuer.name == id);
-        by_id.or_else(named).filter(|_| !id.is_empty())
-    }
-
-    pub(super) fn key(&self, reference: &str) -> Option<&KeyInfo> {
-        let id = match reference {
-            "" | "default" => self.default_key.as_str(),
-            other => other,
-        };
-        let by_id = self.keys.iter().find(|key| key.id == id);
-        let named = || self.keys.iter().find(|key| key.name == id);
-        by_id.or_else(named).filter(|_| !id.is_empty())
-    }
-
-    /// The certificates from an issuer up to its root.
-    pub(super) fn chain<'a>(&'a self, issuer: &'a Issuer) -> impl Iterator<Item = &'a Issuer> {
-        issuer
-            .chain
-            .iter()
-            .filter_map(|id| self.issuers.iter().find(|other| other.id == *id))
-    }
-
-    /// Adds a certificate, unless it is known. Returns its id and whether it is new.
-    pub(super) fn add_issuer(
-        &mut self,
-        ctx: &Context<'_>,
+    /// An issuer with the default settings and its key, not yet stored.
+    pub(super) fn new_issuer(
+        &self,
+        ctx: &mut Context<'_>,
+        id: &str,
         certificate: &[u8],
         name: &str,
-    ) -> Result<(String, bool), Refusal> {
-        if let Some(known) = self
-            .issuers
-            .iter()
-            .find(|known| known.certificate == certificate)
-        {
-            return Ok((known.id.clone(), false));
-        }
+    ) -> Result<Issuer, Refusal> {
         let parsed = Certificate::from_der(certificate).ok().filter(is_ca);
         if parsed.is_none() || certificate.len() > CERTIFICATE_BYTES_MAX {
             let text = format!(
@@ -255,130 +293,103 @@ impl Authority {
             );
             return Err(Refusal::Invalid(text));
         }
-        if self.issuers.len() == ISSUERS_MAX {
-            let text = format!("the mount already has {ISSUERS_MAX} issuers; delete one");
-            return Err(Refusal::Invalid(text));
-        }
-        self.check_issuer_name(name, "")?;
-        let id = new_id(ctx);
-        self.issuers.push(Issuer {
-            id: id.clone(),
+        self.check_issuer_name(ctx, name, id)?;
+        let mut issuer = Issuer {
+            id: id.to_owned(),
             name: name.to_owned(),
             key: String::new(),
             certificate: certificate.to_vec(),
             chain: Vec::new(),
             revoked_ms: 0,
             settings: IssuerSettings::default(),
-        });
-        self.connect()?;
-        Ok((id, true))
+            is_unconstrained: false,
+            derived: Arc::default(),
+        };
+        let key = self.key_for(ctx, &issuer.public()?)?;
+        issuer.key = key.map(|key| key.id).unwrap_or_default();
+        issuer.limit_usage()?;
+        Ok(issuer)
     }
 
-    /// Adds a private key, unless it is known. Returns its id and whether it is new.
+    /// Adds a certificate, unless it is known. Returns its issuer and whether that is new.
+    pub(super) fn add_issuer(
+        &mut self,
+        ctx: &mut Context<'_>,
+        certificate: &[u8],
+        name: &str,
+    ) -> Result<(Issuer, bool), Refusal> {
+        if let Some(known) = self.first(ctx, &Term::certificate(certificate))? {
+            return Ok((known, false));
+        }
+        let id = new_id(ctx);
+        let issuer = self.new_issuer(ctx, &id, certificate, name)?;
+        self.put_issuer(ctx, &issuer)?;
+        Ok((issuer, true))
+    }
+
+    /// Adds a private key, unless it is known. Also returns whether it is new.
     pub(super) fn add_key(
         &mut self,
         ctx: &mut Context<'_>,
         key: &SigningKey,
         name: &str,
-    ) -> Result<(String, bool), Refusal> {
-        let public = der(&key.public()?)?;
-        if let Some(known) = self.keys.iter().find(|known| known.public == public) {
-            return Ok((known.id.clone(), false));
+    ) -> Result<(KeyInfo, bool), Refusal> {
+        let info = KeyInfo::new(&new_id(ctx), name, key)?;
+        if let Some(known) = self.key_for(ctx, &info.public)? {
+            return Ok((known, false));
         }
-        if self.keys.len() == ISSUERS_MAX {
-            let text = format!("the mount already has {ISSUERS_MAX} keys; delete one");
-            return Err(Refusal::Invalid(text));
-        }
-        self.check_key_name(name, "")?;
-        let id = new_id(ctx);
-        key.store(ctx, &id)?;
-        self.keys.push(KeyInfo {
-            id: id.clone(),
-            name: name.to_owned(),
-            kind: kind_of(key.key_type()).0.to_owned(),
-            public,
-        });
+        self.check_key_name(ctx, name, "")?;
+        self.put_key(ctx, &info)?;
+        key.store(ctx, &info.id)?;
         if self.default_key.is_empty() {
-            self.default_key.clone_from(&id);
+            self.default_key.clone_from(&info.id);
         }
-        self.connect()?;
-        let completed = self.issuers.iter().find(|issuer| issuer.key == id);
-        if let Some(issuer) = completed.filter(|_| self.default_issuer.is_empty()) {
-            self.default_issuer.clone_from(&issuer.id);
+        if self.default_issuer.is_empty()
+            && let Some(completed) = self.issuers_with(ctx, &info)?.first()
+        {
+            self.default_issuer.clone_from(&completed.id);
         }
-        Ok((id, true))
+        Ok((info, true))
     }
 
-    pub(super) fn check_issuer_name(&self, name: &str, own: &str) -> Result<(), Refusal> {
-        let taken = self
-            .issuers
-            .iter()
-            .any(|other| other.id != own && name_is(other, name));
+    pub(super) fn check_issuer_name(
+        &self,
+        ctx: &mut Context<'_>,
+        name: &str,
+        own: &str,
+    ) -> Result<(), Refusal> {
+        let taken = self.issuer(ctx, name)?.is_some_and(|other| other.id != own);
         check_name("issuer_name", name, taken)
     }
 
-    pub(super) fn check_key_name(&self, name: &str, own: &str) -> Result<(), Refusal> {
-        let same = |other: &KeyInfo| other.name == name || other.id == name;
-        let taken = self.keys.iter().any(|other| other.id != own && same(other));
+    pub(super) fn check_key_name(
+        &self,
+        ctx: &mut Context<'_>,
+        name: &str,
+        own: &str,
+    ) -> Result<(), Refusal> {
+        let taken = self.key(ctx, name)?.is_some_and(|other| other.id != own);
         check_name("key_name", name, taken)
     }
 
     /// Makes the first issuer with a key the default one, or the latest if configured.
-    pub(super) fn choose_default(&mut self, added: &[String]) {
-        let with_key = |id: &&String| self.issuer(id).is_some_and(|issuer| !issuer.key.is_empty());
-        let mut usable = added.iter().filter(with_key);
-        let first = usable.next().cloned();
+    pub(super) fn choose_default(&mut self, added: &[Issuer]) {
+        let mut usable = added.iter().filter(|issuer| !issuer.key.is_empty());
+        let first = usable.next();
         let single = usable.next().is_none();
-        if let Some(id) = first
+        if let Some(issuer) = first
             && (self.default_issuer.is_empty() || self.follow_latest && single)
         {
-            self.default_issuer = id;
+            self.default_issuer.clone_from(&issuer.id);
         }
     }
-
-    /// Finds the keys and chains of all issuers.
-    pub(super) fn connect(&mut self) -> Result<(), Refusal> {
-        let parsed: Result<Vec<Certificate>, Refusal> =
-            self.issuers.iter().map(Issuer::parsed).collect();
-        let parsed = parsed?;
-        let ids: Vec<String> = self
-            .issuers
-            .iter()
-            .map(|issuer| issuer.id.clone())
-            .collect();
-        self.unconstrained.retain(|id| ids.contains(id));
-        let parents: Vec<Vec<usize>> = (0..parsed.len())
-            .map(|at| parents(&parsed, &self.issuers, at))
-            .collect();
-        for (at, certificate) in parsed.iter().enumerate() {
-            let public = der(certificate.tbs_certificate().subject_public_key_info())?;
-            let key = self.keys.iter().find(|key| key.public == public);
-            let key = key.map(|key| key.id.clone()).unwrap_or_default();
-            let manual = &self.issuers[at].settings.manual_chain;
-            let chain = if manual.is_empty() {
-                ancestry(&parents, at)
-                    .into_iter()
-                    .map(|at| ids[at].clone())
-                    .collect()
-            } else {
-                manual.clone()
-            };
-            self.issuers[at].key = key;
-            self.issuers[at].chain = chain;
-        }
-        Ok(())
-    }
-}
-
-fn name_is(issuer: &Issuer, name: &str) -> bool {
-    issuer.name == name || issuer.id == name
 }
 
 fn check_name(field: &str, name: &str, taken: bool) -> Result<(), Refusal> {
     let valid = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);
     if name.is_empty() {
         Ok(())
-    } else if name == "default" || name.len() > 128 || !name.chars().all(valid) {
+    } else if name == "default" || name.len() > NAME_BYTES_MAX || !name.chars().all(valid) {
         let text = "must have at most 128 letters, digits, `_`, `-` and `.`, and not be `default`";
         Err(Refusal::field(field, text))
     } else if taken {
@@ -390,41 +401,6 @@ fn check_name(field: &str, name: &str, taken: bool) -> Result<(), Refusal> {
     } else {
         Ok(())
     }
-}
-
-/// The issuers with the name and key that signed a certificate. A reissued or cross-signed CA has
-/// several.
-fn parents(parsed: &[Certificate], issuers: &[Issuer], child: usize) -> Vec<usize> {
-    let signed = Signed::parse(&issuers[child].certificate);
-    let found = signed.and_then(|signed| {
-        parsed
-            .iter()
-            .find(|other| is_issued_by(&parsed[child], &signed, other))
-    });
-    let Some(parent) = found.map(Certificate::tbs_certificate) else {
-        return Vec::new();
-    };
-    let is_same = |at: &usize| {
-        let other = parsed[*at].tbs_certificate();
-        other.subject() == parent.subject()
-            && other.subject_public_key_info() == parent.subject_public_key_info()
-    };
-    (0..parsed.len()).filter(is_same).collect()
-}
-
-/// An issuer and all above it, nearest first.
-fn ancestry(parents: &[Vec<usize>], first: usize) -> Vec<usize> {
-    let mut chain = vec![first];
-    let mut next = 0;
-    while let Some(&child) = chain.get(next) {
-        for parent in &parents[child] {
-            if !chain.contains(parent) {
-                chain.push(*parent);
-            }
-        }
-        next += 1;
-    }
-    chain
 }
 
 /// Whether a certificate has this issuer's name and signature.
@@ -466,18 +442,12 @@ pub(super) fn signer_id(certificate: &Certificate) -> Result<String, Refusal> {
     Ok(data_encoding::HEXLOWER.encode(&hash.finalize()[..16]))
 }
 
-pub(super) fn load(ctx: &mut Context<'_>) -> Result<Arc<Authority>, Refusal> {
-    Ok(AUTHORITY.load(ctx)?.unwrap_or_default())
-}
-
-pub(super) fn store(ctx: &mut Context<'_>, authority: &Authority) -> Result<(), Refusal> {
-    AUTHORITY.store(ctx, authority)
-}
-
 /// An issuer with its private key.
 pub(super) struct Ca {
     pub(super) authority: Arc<Authority>,
     pub(super) issuer: Issuer,
+    /// See [`Authority::chain`].
+    pub(super) chain: Vec<Issuer>,
     pub(super) certificate: Certificate,
     pub(super) key: SigningKey,
 }
@@ -489,7 +459,7 @@ impl Ca {
         reference: &str,
         usage: &str,
     ) -> Result<Self, Refusal> {
-        let authority = load(ctx)?;
+        let authority = catalog::load(ctx)?;
         let unknown = || {
             let is_default = matches!(reference, "" | "default");
             let cause = if is_default {
@@ -501,7 +471,7 @@ impl Ca {
                 "the issuer does not exist; create or import one ({cause})"
             ))
         };
-        let issuer = authority.issuer(reference).ok_or_else(unknown)?.clone();
+        let issuer = authority.issuer(ctx, reference)?.ok_or_else(unknown)?;
         if !issuer.may(usage) {
             let text = format!("the issuer may not be used for {usage}");
             return Err(Refusal::Invalid(text));
@@ -511,6 +481,7 @@ impl Ca {
             key.ok_or_else(|| Refusal::Invalid("the issuer has no private key here".to_owned()))?;
         Ok(Self {
             certificate: issuer.parsed()?,
+            chain: authority.chain(ctx, &issuer)?,
             authority,
             issuer,
             key,

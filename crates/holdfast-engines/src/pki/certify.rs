@@ -304,10 +304,7 @@ pub(super) fn shown(
         let parsed = x509_cert::Certificate::from_der(der);
         parsed.is_ok_and(|it| it.tbs_certificate().subject() == it.tbs_certificate().issuer())
     };
-    let chain = ca
-        .authority
-        .chain(&ca.issuer)
-        .map(|issuer| issuer.certificate.as_slice());
+    let chain = ca.chain.iter().map(|issuer| issuer.certificate.as_slice());
     let mut chain: Vec<&[u8]> = chain.collect();
     let mut certificate = text(&issued.der);
     let private = key.map(|key| output.private(key)).transpose()?;

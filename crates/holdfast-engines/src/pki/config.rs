@@ -1,7 +1,7 @@
 //! Settings of the mount: addresses in certificates, and revocation lists.
 
 use super::authority::Issuer;
-use super::crl::{self, REVOKED_MAX};
+use super::crl::REVOKED_MAX;
 use super::x509::{encoded, extension};
 use crate::support::fields::{flag, list, number, refused, shown, shown_with, text};
 use crate::support::input::updated;
@@ -308,7 +308,7 @@ fn write_crl(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         }
     }
     CONFIG.store(ctx, &config)?;
-    let warnings = crl::rebuild_all(ctx)?;
+    let warnings = super::crl_rebuild::start(ctx)?;
     let mut reply = config.shown_crl()?;
     reply.warnings = warnings;
     if config.max_crl_entries.is_some() && config.crl_entries_max() == REVOKED_MAX {
@@ -410,16 +410,34 @@ fn points(addresses: &[String]) -> Result<Vec<DistributionPoint>, Refusal> {
     addresses.iter().map(point).collect()
 }
 
-/// The extensions with addresses in a certificate from this issuer. An issuer's own addresses replace those of the mount.
+/// An issuer's own addresses replace those of the mount.
+fn urls_of(config: &Config, issuer: Option<&Issuer>) -> Urls {
+    let own = issuer.map(|issuer| issuer.settings.urls());
+    own.filter(|urls| !urls.is_empty())
+        .unwrap_or_else(|| config.urls.clone())
+}
+
+/// The extension with which a complete CRL points to its delta CRLs, if they have addresses (RFC 5280, section 5.2.6).
+pub(super) fn freshest_crl(config: &Config, issuer: &Issuer) -> Result<Vec<Extension>, Refusal> {
+    let mut urls = urls_of(config, Some(issuer));
+    // An incomplete template must not keep revocations from being published. Issuing reports it.
+    if !config.crl.enable_delta
+        || urls.delta_crl_distribution_points.is_empty()
+        || urls.fill(&config.cluster, &issuer.id).is_err()
+    {
+        return Ok(Vec::new());
+    }
+    let points = points(&urls.delta_crl_distribution_points)?;
+    Ok(vec![extension(false, &FreshestCrl(points))?])
+}
+
+/// The extensions with addresses in a certificate from this issuer.
 /// `None` stands for a root that is being generated, which has no id yet.
 pub(super) fn address_extensions(
     config: &Config,
     issuer: Option<&Issuer>,
 ) -> Result<Vec<Extension>, Refusal> {
-    let own = issuer
-        .map(|issuer| issuer.settings.urls())
-        .filter(|urls| !urls.is_empty());
-    let mut urls = own.unwrap_or_else(|| config.urls.clone());
+    let mut urls = urls_of(config, issuer);
     let names_issuer = |list: &[String]| list.iter().any(|url| url.contains("{{issuer_id}}"));
     if issuer.is_none()
         && urls.enable_templating

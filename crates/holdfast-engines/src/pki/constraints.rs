@@ -182,7 +182,7 @@ fn uri_host(text: &str) -> Option<GeneralName> {
 /// Refuses a certificate with a name that the constraints forbid, or that cannot be compared with them.
 pub(super) fn check(ctx: &Context<'_>, ca: &Ca, template: &Template) -> Result<(), Refusal> {
     let mut above = Vec::new();
-    for issuer in ca.authority.chain(&ca.issuer).skip(1) {
+    for issuer in ca.chain.iter().skip(1) {
         above.push(issuer.parsed()?);
     }
     let chain: Vec<&Certificate> = std::iter::once(&ca.certificate).chain(&above).collect();
@@ -190,7 +190,7 @@ pub(super) fn check(ctx: &Context<'_>, ca: &Ca, template: &Template) -> Result<(
     if chain
         .iter()
         .all(|issuer| matches!(constraints_of(issuer), Ok(None)))
-        || ca.authority.unconstrained.contains(&ca.issuer.id)
+        || ca.issuer.is_unconstrained
         || !ctx.txn.supports(FormatGate::PKI_NAME_CONSTRAINT_CHECKS)?
     {
         return Ok(());

@@ -8,7 +8,8 @@
 //!
 //! A list is complete or is not built. A failed build marks it as outdated: the job then retries it, and `sys/jobs` shows why.
 
-use super::authority::{self, Authority, Issuer, SIGN_CRL, signer_id};
+use super::authority::{Authority, Issuer, SIGN_CRL};
+use super::catalog::{self, Term};
 use super::config::{self, CrlConfig, seconds};
 use super::signing::{SigningKey, module_failure};
 use super::x509::{
@@ -23,7 +24,7 @@ use holdfast_contract::{
 };
 use holdfast_types::limits::{RECORD_PLAINTEXT_BYTES_MAX, TXN_BYTES_MAX};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use x509_cert::crl::RevokedCert;
 use x509_cert::ext::Extensions;
@@ -58,12 +59,12 @@ const PUBLISHED_AT_ONCE: usize = 1_000;
 /// Number of revocations that a scan reads at once.
 pub(super) const PAGE: usize = 1_000;
 
-const NO_PUBLISHER: &str = "no issuer here can sign the revocation list";
+pub(super) const NO_PUBLISHER: &str = "no issuer here can sign the revocation list";
 
 /// The record of a revoked certificate. Its name is the signer and the serial number.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Revoked {
-    /// See [`signer_id`].
+    /// See [`super::authority::signer_id`].
     pub(super) signer: String,
     /// A date, in milliseconds since the Unix epoch.
     pub(super) at_ms: u64,
@@ -90,12 +91,15 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    fn name(self, ctx: &Context<'_>, signer: &str) -> MountName {
-        let kind = match self {
+    pub(super) const fn folder(self) -> &'static str {
+        match self {
             Self::Complete => "crl",
             Self::Delta => "delta",
-        };
-        ctx.root().with(kind).with(signer)
+        }
+    }
+
+    fn name(self, ctx: &Context<'_>, signer: &str) -> MountName {
+        ctx.root().with(self.folder()).with(signer)
     }
 }
 
@@ -133,7 +137,7 @@ pub(super) fn read(
     kind: Kind,
     issuer: &Issuer,
 ) -> Result<Option<Vec<u8>>, Refusal> {
-    let name = kind.name(ctx, &signer_id(&issuer.parsed()?)?);
+    let name = kind.name(ctx, issuer.signer()?);
     let Some(head) = ctx.txn.load::<Head>(&name)?.filter(|head| head.parts > 0) else {
         return Ok(None);
     };
@@ -146,47 +150,40 @@ pub(super) fn read(
 }
 
 /// An issuer that signs a list: its key and its settings.
-struct Publisher<'a> {
-    issuer: &'a Issuer,
-    signer: String,
+pub(super) struct Publisher {
+    pub(super) issuer: Issuer,
+    pub(super) signer: String,
 }
 
-/// The signers with a key for revocation lists, each once.
-fn publishers(authority: &Authority) -> Result<Vec<Publisher<'_>>, Refusal> {
-    let mut found: Vec<Publisher<'_>> = Vec::new();
-    for issuer in &authority.issuers {
-        if issuer.key.is_empty() || !issuer.may(SIGN_CRL) {
-            continue;
-        }
-        let signer = signer_id(&issuer.parsed()?)?;
-        if found.iter().all(|other| other.signer != signer) {
-            found.push(Publisher { issuer, signer });
-        }
-    }
-    Ok(found)
+/// The oldest issuer of a signer that has a key for revocation lists.
+pub(super) fn publisher(
+    ctx: &mut Context<'_>,
+    authority: &Authority,
+    signer: &str,
+) -> Result<Option<Publisher>, Refusal> {
+    let can_sign = |issuer: &Issuer| Ok(!issuer.key.is_empty() && issuer.may(SIGN_CRL));
+    let found = authority.find(ctx, &Term::signer(signer), can_sign)?;
+    let signer = signer.to_owned();
+    Ok(found.map(|issuer| Publisher { issuer, signer }))
 }
 
-/// Builds the complete lists of all issuers. Returns warnings about those that could not be built.
-pub(super) fn rebuild_all(ctx: &mut Context<'_>) -> Result<Vec<String>, Refusal> {
-    let authority = authority::load(ctx)?;
+/// Builds the complete lists of these issuers. Returns warnings about those that could not be built.
+pub(super) fn rebuild(
+    ctx: &mut Context<'_>,
+    authority: &Authority,
+    issuers: &[Issuer],
+) -> Result<Vec<String>, Refusal> {
+    let signers: Result<BTreeSet<&str>, Refusal> = issuers.iter().map(Issuer::signer).collect();
     let mut warnings = Vec::new();
-    for publisher in publishers(&authority)? {
-        warnings.extend(build(ctx, Kind::Complete, &publisher)?);
+    for signer in signers? {
+        if let Some(publisher) = publisher(ctx, authority, signer)? {
+            warnings.extend(build(ctx, Kind::Complete, &publisher)?);
+        }
     }
     Ok(warnings)
 }
 
-/// Builds the delta lists of all issuers.
-pub(super) fn rebuild_deltas(ctx: &mut Context<'_>) -> Result<Vec<String>, Refusal> {
-    let authority = authority::load(ctx)?;
-    let mut warnings = Vec::new();
-    for publisher in publishers(&authority)? {
-        warnings.extend(build(ctx, Kind::Delta, &publisher)?);
-    }
-    Ok(warnings)
-}
-
-fn unpublished(ctx: &Context<'_>, signer: &str) -> MountName {
+pub(super) fn unpublished(ctx: &Context<'_>, signer: &str) -> MountName {
     ctx.root().with("unpublished").with(signer)
 }
 
@@ -232,9 +229,8 @@ fn can_share_build(ctx: &mut Context<'_>, signer: &str) -> Result<bool, Refusal>
     {
         return Ok(false);
     }
-    let authority = authority::load(ctx)?;
-    let mut publishers = publishers(&authority)?.into_iter();
-    let Some(publisher) = publishers.find(|publisher| publisher.signer == signer) else {
+    let authority = catalog::load(ctx)?;
+    let Some(publisher) = publisher(ctx, &authority, signer)? else {
         return Ok(false);
     };
     let key = SigningKey::load(ctx, &publisher.issuer.key)?;
@@ -254,9 +250,8 @@ fn publish(ctx: &mut Context<'_>, signer: &str) -> Result<Option<String>, Refusa
     if config.crl.auto_rebuild || config.crl.disable {
         return Ok(None);
     }
-    let authority = authority::load(ctx)?;
-    let mut publishers = publishers(&authority)?.into_iter();
-    match publishers.find(|publisher| publisher.signer == signer) {
+    let authority = catalog::load(ctx)?;
+    match publisher(ctx, &authority, signer)? {
         Some(publisher) => build(ctx, Kind::Complete, &publisher),
         None => {
             if is_outdated(ctx, signer)? == Some(false) {
@@ -278,9 +273,8 @@ pub(super) fn continue_after(
     let mut head = old.map(Arc::unwrap_or_clone).unwrap_or_default();
     head.number = head.number.max(last);
     ctx.txn.store(&name, &head)?;
-    let authority = authority::load(ctx)?;
-    let mut publishers = publishers(&authority)?.into_iter();
-    match publishers.find(|publisher| publisher.signer == signer) {
+    let authority = catalog::load(ctx)?;
+    match publisher(ctx, &authority, signer)? {
         Some(publisher) => build(ctx, Kind::Complete, &publisher),
         None => Ok(None),
     }
@@ -321,7 +315,7 @@ fn is_outdated(ctx: &mut Context<'_>, signer: &str) -> Result<Option<bool>, Refu
     Ok(ctx.txn.load::<Head>(&name)?.map(|head| head.next_ms == 0))
 }
 
-fn mark_outdated(ctx: &mut Context<'_>, signer: &str) -> Result<(), Refusal> {
+pub(super) fn mark_outdated(ctx: &mut Context<'_>, signer: &str) -> Result<(), Refusal> {
     let name = Kind::Complete.name(ctx, signer);
     if let Some(head) = ctx.txn.load::<Head>(&name)?.filter(|head| head.next_ms > 0) {
         ctx.txn.store(
@@ -343,10 +337,10 @@ fn report_outdated(ctx: &mut Context<'_>, signer: &str, error: &str) -> Result<(
 }
 
 /// [`try_build`] for all callers but the job, which learns from it when builds begin or cease to fail.
-fn build(
+pub(super) fn build(
     ctx: &mut Context<'_>,
     kind: Kind,
-    publisher: &Publisher<'_>,
+    publisher: &Publisher,
 ) -> Result<Option<String>, Refusal> {
     let was_outdated = is_outdated(ctx, &publisher.signer)? == Some(true);
     let warning = try_build(ctx, kind, publisher)?;
@@ -363,10 +357,10 @@ fn build(
 
 /// Builds a list. Returns a warning if there are too many revocations for a list, or if the issuer's hardware security
 /// module cannot sign it now.
-fn try_build(
+pub(super) fn try_build(
     ctx: &mut Context<'_>,
     kind: Kind,
-    publisher: &Publisher<'_>,
+    publisher: &Publisher,
 ) -> Result<Option<String>, Refusal> {
     let config = config::load(ctx)?;
     let now_ms = match request_ms(ctx) {
@@ -436,10 +430,10 @@ fn lowest_number(ctx: &Context<'_>) -> Option<u64> {
 fn write(
     ctx: &mut Context<'_>,
     kind: Kind,
-    publisher: &Publisher<'_>,
+    publisher: &Publisher,
     entries: &BTreeMap<String, Revoked>,
 ) -> Result<Option<String>, Refusal> {
-    let now_ms = request_ms(ctx)?;
+    let (now_ms, config) = (request_ms(ctx)?, config::load(ctx)?);
     let name = kind.name(ctx, &publisher.signer);
     let old = ctx.txn.load::<Head>(&name)?;
     let mut number_of = |kind: Kind| -> Result<u64, Refusal> {
@@ -452,7 +446,7 @@ fn write(
         number: (complete.max(delta) + 1)
             .max(lowest_number(ctx).map_or(0, |lowest| lowest.max(request_stamp_ms(ctx)))),
         built_ms: now_ms,
-        next_ms: now_ms + seconds(&config::load(ctx)?.crl.expiry) * 1000,
+        next_ms: now_ms + seconds(&config.crl.expiry) * 1000,
         parts: 0,
     };
     let entry = |(serial, revoked): (&String, &Revoked)| {
@@ -468,9 +462,12 @@ fn write(
         this_update_s: head.built_ms / 1000,
         next_update_s: head.next_ms / 1000,
         entries: entries.iter().map(entry).collect::<Result<_, Refusal>>()?,
-        extensions: Vec::new(),
+        extensions: match kind {
+            Kind::Complete => config::freshest_crl(&config, &publisher.issuer)?,
+            Kind::Delta => Vec::new(),
+        },
     };
-    let list = match sign(ctx, publisher.issuer, content) {
+    let list = match sign(ctx, &publisher.issuer, content) {
         Ok(list) => list,
         Err(why) => {
             let why = module_failure(why)?;
@@ -543,48 +540,36 @@ pub(super) fn sign(
     signer.sign(ctx, &list)
 }
 
-/// Replaces one list that ends soon or lacks a revocation, or a delta list that is due. Returns whether it did.
-/// Warns about the lists that cannot be built.
-pub(super) fn maintain(ctx: &mut Context<'_>, crl: &CrlConfig) -> Result<bool, Refusal> {
-    let authority = authority::load(ctx)?;
-    let now_ms = ctx.txn.checked_date(ctx.now_ms())?.unix_ms();
-    let publishers = publishers(&authority)?;
-    for issuer in authority.issuers.iter().filter(|_| !crl.disable) {
-        let signer = signer_id(&issuer.parsed()?)?;
-        let can_sign = publishers.iter().any(|other| other.signer == signer);
-        if !can_sign && is_outdated(ctx, &signer)? == Some(true) {
-            warn_about(ctx, issuer, NO_PUBLISHER);
-        }
-    }
-    for publisher in publishers {
-        let name = Kind::Complete.name(ctx, &publisher.signer);
-        let end_ms = ctx
-            .txn
-            .load::<Head>(&name)?
-            .filter(|head| {
-                !head.predates_correction(ctx) && Some(head.number) >= lowest_number(ctx)
-            })
-            .map_or(0, |head| head.next_ms);
-        let name = Kind::Delta.name(ctx, &publisher.signer);
-        let built_ms = ctx.txn.load::<Head>(&name)?.map_or(0, |head| head.built_ms);
-        let delta_ms = built_ms + crl.delta_interval_s() * 1000;
-        let marks = unpublished(ctx, &publisher.signer);
-        let is_incomplete = ctx.txn.has_at_least(&marks, 1, ScanGuard::Repeated)?;
-        let is_due = is_incomplete || end_ms <= now_ms + crl.grace_s() * 1000;
-        let delta = (crl.enable_delta && delta_ms <= now_ms).then_some(Kind::Delta);
-        // A list that cannot be built must not keep others from it.
-        for kind in is_due.then_some(Kind::Complete).into_iter().chain(delta) {
-            let Some(warning) = try_build(ctx, kind, &publisher)? else {
-                return Ok(true);
-            };
-            mark_outdated(ctx, &publisher.signer)?;
-            warn_about(ctx, publisher.issuer, &warning);
-        }
-    }
-    Ok(false)
+/// The lists of a signer that must be replaced.
+pub(super) struct Due {
+    /// The complete list ends soon or lacks a revocation.
+    pub(super) complete: bool,
+    pub(super) delta: bool,
+    /// The last build has failed.
+    pub(super) has_failed: bool,
 }
 
-fn warn_about(ctx: &mut Context<'_>, issuer: &Issuer, warning: &str) {
-    let text = format!("issuer {}: {warning}", issuer.id);
-    ctx.warnings().push(text);
+pub(super) fn due(
+    ctx: &mut Context<'_>,
+    crl: &CrlConfig,
+    signer: &str,
+) -> Result<Option<Due>, Refusal> {
+    let now_ms = ctx.txn.checked_date(ctx.now_ms())?.unix_ms();
+    let head = ctx.txn.load::<Head>(&Kind::Complete.name(ctx, signer))?;
+    let has_failed = head.as_ref().is_some_and(|head| head.next_ms == 0);
+    let marks = unpublished(ctx, signer);
+    let is_incomplete = ctx.txn.has_at_least(&marks, 1, ScanGuard::Repeated)?;
+    let end_ms = head
+        .filter(|head| !head.predates_correction(ctx) && Some(head.number) >= lowest_number(ctx))
+        .filter(|_| !is_incomplete)
+        .map_or(0, |head| head.next_ms);
+    let name = Kind::Delta.name(ctx, signer);
+    let built_ms = ctx.txn.load::<Head>(&name)?.map_or(0, |head| head.built_ms);
+    let complete = end_ms <= now_ms + crl.grace_s() * 1000;
+    let delta = crl.enable_delta && built_ms + crl.delta_interval_s() * 1000 <= now_ms;
+    Ok((complete || delta).then_some(Due {
+        complete,
+        delta,
+        has_failed,
+    }))
 }

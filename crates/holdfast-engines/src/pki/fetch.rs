@@ -1,10 +1,11 @@
 //! Certificates and revocation lists. They are public, so these routes need no token.
 
-use super::authority::{self, Authority, Issuer, NO_DEFAULT_ISSUER, UNKNOWN_ISSUER};
+use super::authority::{Authority, Issuer, NO_DEFAULT_ISSUER, UNKNOWN_ISSUER};
+use super::catalog::{self, ISSUERS_MAX};
 use super::certify::CERTIFICATES;
 use super::crl::{self, Kind};
 use super::issue::ISSUER;
-use super::revoke::{issuer_of, revocation};
+use super::revoke::revocation;
 use super::x509::{encoded, hex_text, pem, serial_from};
 use crate::support::fields::in_path;
 use crate::support::listing::{AFTER, LIMIT, page};
@@ -169,9 +170,9 @@ const DER: &str = "application/pkix-cert";
 const PEM: &str = "application/pem-certificate-chain";
 
 /// The issuer in the path, or the default one. `None` if the mount has no default issuer.
-fn issuer<'a>(authority: &'a Authority, call: &Call) -> Result<Option<&'a Issuer>, Refusal> {
+fn issuer(ctx: &mut Context<'_>, call: &Call) -> Result<Option<Issuer>, Refusal> {
     let reference = call.param("issuer_ref");
-    let found = authority.issuer(reference);
+    let found = catalog::load(ctx)?.issuer(ctx, reference)?;
     if found.is_none() && !reference.is_empty() {
         return Err(Refusal::NotFound);
     }
@@ -179,16 +180,14 @@ fn issuer<'a>(authority: &'a Authority, call: &Call) -> Result<Option<&'a Issuer
 }
 
 fn ca_der(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let authority = authority::load(ctx)?;
-    Ok(match issuer(&authority, call)? {
+    Ok(match issuer(ctx, call)? {
         Some(issuer) => Reply::binary(DER, BASE64.encode(&issuer.certificate)),
         None => Reply::none(),
     })
 }
 
 fn ca_pem(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let authority = authority::load(ctx)?;
-    Ok(match issuer(&authority, call)? {
+    Ok(match issuer(ctx, call)? {
         Some(issuer) => Reply::text(PEM, pem("CERTIFICATE", &issuer.certificate)),
         None => Reply::none(),
     })
@@ -209,7 +208,7 @@ pub(super) fn unknown_issuer(call: &Call) -> Reply {
 
 fn issuer_pem(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(
-        match authority::load(ctx)?.issuer(call.param("issuer_ref")) {
+        match catalog::load(ctx)?.issuer(ctx, call.param("issuer_ref"))? {
             Some(issuer) => Reply::text(PEM, issuer.pem()),
             None => unknown_issuer(call),
         },
@@ -217,30 +216,28 @@ fn issuer_pem(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 /// The certificates from an issuer to its root, in PEM.
-fn chain(authority: &Authority, issuer: &Issuer) -> Vec<String> {
-    let chain = authority.chain(issuer);
-    chain
-        .map(|issuer| pem("CERTIFICATE", &issuer.certificate))
-        .collect()
+fn chain(ctx: &mut Context<'_>, issuer: &Issuer) -> Result<String, Refusal> {
+    let chain = catalog::load(ctx)?.chain(ctx, issuer)?;
+    let texts = chain.iter().map(|it| pem("CERTIFICATE", &it.certificate));
+    Ok(texts.collect::<Vec<_>>().join("\n"))
 }
 
 /// Vault sends this PEM with the content type of DER.
 fn ca_chain(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let authority = authority::load(ctx)?;
-    Ok(match issuer(&authority, call)? {
-        Some(issuer) => Reply::text(DER, chain(&authority, issuer).join("\n")),
+    Ok(match issuer(ctx, call)? {
+        Some(issuer) => Reply::text(DER, chain(ctx, &issuer)?),
         None => Reply::none(),
     })
 }
 
 fn issuer_json(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let authority = authority::load(ctx)?;
-    let Some(issuer) = authority.issuer(call.param("issuer_ref")) else {
+    let authority = catalog::load(ctx)?;
+    let Some(issuer) = authority.issuer(ctx, call.param("issuer_ref"))? else {
         return Ok(unknown_issuer(call));
     };
     Ok(Reply::json(json!({
         "certificate": issuer.pem(),
-        "ca_chain": authority.chain(issuer).map(Issuer::pem).collect::<Vec<_>>(),
+        "ca_chain": authority.chain(ctx, &issuer)?.iter().map(Issuer::pem).collect::<Vec<_>>(),
         "revocation_time": issuer.revoked_ms / 1000,
         "issuer_id": issuer.id,
         "issuer_name": issuer.name,
@@ -248,9 +245,8 @@ fn issuer_json(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn list_of(ctx: &mut Context<'_>, call: &Call, kind: Kind) -> Result<Option<Vec<u8>>, Refusal> {
-    let authority = authority::load(ctx)?;
-    match issuer(&authority, call)? {
-        Some(issuer) => crl::read(ctx, kind, issuer),
+    match issuer(ctx, call)? {
+        Some(issuer) => crl::read(ctx, kind, &issuer),
         None => Ok(None),
     }
 }
@@ -311,11 +307,12 @@ fn stored(ctx: &mut Context<'_>, call: &Call) -> Result<Option<Vec<u8>>, Refusal
 }
 
 fn certificate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let authority = authority::load(ctx)?;
-    let default = authority.issuer("default");
+    let authority = catalog::load(ctx)?;
+    let default = authority.issuer(ctx, "default")?;
+    let default = default.as_ref();
     let text = match call.param("serial") {
         "ca" => default.map(|issuer| pem("CERTIFICATE", &issuer.certificate)),
-        "ca_chain" => default.map(|issuer| chain(&authority, issuer).join("\n")),
+        "ca_chain" => default.map(|issuer| chain(ctx, issuer)).transpose()?,
         "crl" => list_of(ctx, call, Kind::Complete)?.map(|list| pem("X509 CRL", &list)),
         "delta-crl" => list_of(ctx, call, Kind::Delta)?.map(|list| pem("X509 CRL", &list)),
         _ => return issued(ctx, call, &authority),
@@ -345,14 +342,14 @@ fn add_authority_key_id(data: &mut Json, certificate: &Certificate) {
 fn issued(ctx: &mut Context<'_>, call: &Call, authority: &Authority) -> Result<Reply, Refusal> {
     let der = stored(ctx, call)?.ok_or(Refusal::NotFound)?;
     let parsed = encoded(Certificate::from_der(&der))?;
-    let issuer = issuer_of(authority, &der, &parsed)?;
+    let issuer = authority.issuer_of(ctx, &der, &parsed)?;
     let serial = super::x509::serial_of(&parsed);
-    let revoked_ms = revocation(ctx, issuer, &serial)?.map_or(0, |revoked| revoked.at_ms);
+    let revoked_ms = revocation(ctx, issuer.as_ref(), &serial)?.map_or(0, |revoked| revoked.at_ms);
     let mut data = json!({
         "certificate": pem("CERTIFICATE", &der),
         "revocation_time": revoked_ms / 1000,
         "revocation_time_rfc3339": "",
-        "issuer_id": issuer.map(|issuer| issuer.id.clone()).unwrap_or_default(),
+        "issuer_id": issuer.map(|issuer| issuer.id).unwrap_or_default(),
     });
     add_authority_key_id(&mut data, &parsed);
     if revoked_ms > 0 {
@@ -382,17 +379,13 @@ fn certificate_pem(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal>
 }
 
 fn list_issuers(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let authority = authority::load(ctx)?;
-    let mut ids: Vec<String> = authority
-        .issuers
-        .iter()
-        .map(|issuer| issuer.id.clone())
-        .collect();
+    let authority = catalog::load(ctx)?;
+    let mut ids = authority.next_issuers(ctx, &mut Vec::new(), ISSUERS_MAX)?;
     ids.sort_unstable();
     let ids = page(call, ids);
     let mut details = Object::new();
-    for issuer in &authority.issuers {
-        if ids.contains(&issuer.id) {
+    for id in &ids {
+        if let Some(issuer) = ctx.unverified(|ctx| authority.issuer_by_id(ctx, id))? {
             let detail = json!({
                 "issuer_name": issuer.name,
                 "is_default": issuer.id == authority.default_issuer,

@@ -1,26 +1,38 @@
 //! Imports of keys, issuers, certificates and revocations, with their IDs and times.
 
-use super::authority::{self, Authority, ISSUERS_MAX, IssuerSettings, KeyInfo, signer_id};
+use super::authority::{Authority, IssuerSettings, KeyInfo};
+use super::catalog::{self, ID_BYTES, Term};
 use super::certify::{CERTIFICATES, StoredCertificate};
 use super::crl::{self, DELETED_ISSUER, Revoked};
 use super::csr::only_certificate;
 use super::issuers::algorithm_for;
-use super::keys::{self, kind_of};
-use super::revoke::issuer_of;
+use super::keys;
 use super::signing::SigningKey;
-use super::x509::{LAST_S, der, not_after_s, serial_from, serial_of};
+use super::x509::{LAST_S, not_after_s, serial_from, serial_of};
+use crate::support::storage::Collection;
 use data_encoding::BASE64;
 use der::Decode;
-use holdfast_contract::{Context, Import, MountName, Refusal, described};
-use serde::Deserialize;
+use holdfast_contract::{Context, Import, MountName, Refusal, Stored, described};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use x509_cert::Certificate;
 use zeroize::Zeroizing;
 
 /// The signer of revoked issuers that no other issuer of the mount has signed. They are on no CRL.
 const NO_PARENT: &str = "none";
-/// The length of a UUID as text.
-const ID_BYTES: usize = 36;
+
+/// Where an imported revocation is stored, so that its serial number finds it among any number of issuers.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct ImportedSigner {
+    signer: String,
+}
+
+impl Stored for ImportedSigner {
+    const VERSION: u8 = 1;
+}
+
+pub(super) const IMPORTED_SIGNERS: Collection<ImportedSigner> =
+    Collection::new("imported-revocation");
 
 pub(super) static IMPORTS: &[Import] = &[
     Import {
@@ -85,10 +97,9 @@ fn change(
     ctx: &mut Context<'_>,
     apply: impl FnOnce(&mut Context<'_>, &mut Authority) -> Result<(), Refusal>,
 ) -> Result<(), Refusal> {
-    let mut authority = (*authority::load(ctx)?).clone();
+    let mut authority = (*catalog::load(ctx)?).clone();
     apply(ctx, &mut authority)?;
-    authority.connect()?;
-    authority::store(ctx, &authority)
+    catalog::store(ctx, &mut authority)
 }
 
 #[derive(Deserialize)]
@@ -100,8 +111,8 @@ struct Key {
 }
 
 fn key_state(ctx: &mut Context<'_>, id: &str) -> Result<Option<Json>, Refusal> {
-    let authority = authority::load(ctx)?;
-    let key = authority.keys.iter().find(|key| key.id == id);
+    let authority = catalog::load(ctx)?;
+    let key = authority.key_by_id(ctx, id)?;
     Ok(key.map(|key| json!([key.name, BASE64.encode(&key.public)])))
 }
 
@@ -109,42 +120,27 @@ fn put_key(ctx: &mut Context<'_>, id: &str, data: &Json) -> Result<(), Refusal> 
     check_id("key", id)?;
     let Key { name, private_key } = described(data)?;
     let what = "is not a private key in PEM of a supported type and size";
-    let (key, public) = keys::parse(&Zeroizing::new(private_key))
+    let (key, _) = keys::parse(&Zeroizing::new(private_key))
         .ok_or_else(|| Refusal::field("private_key", what))?;
-    let (key, public) = (SigningKey::from(key), der(&public)?);
+    let key = SigningKey::from(key);
+    let info = KeyInfo::new(id, &name, &key)?;
     change(ctx, |ctx, authority| {
-        authority.keys.retain(|other| other.id != id);
-        if authority.keys.iter().any(|other| other.public == public) {
+        let known = authority.key_for(ctx, &info.public)?;
+        if known.is_some_and(|known| known.id != id) {
             return Err(Refusal::field(
                 "private_key",
                 "is in the mount under another ID",
             ));
         }
-        if authority.keys.len() >= ISSUERS_MAX {
-            let text = format!("the mount already has {ISSUERS_MAX} keys; delete one");
-            return Err(Refusal::Invalid(text));
-        }
-        authority.check_key_name(&name, id)?;
-        authority.keys.push(KeyInfo {
-            id: id.to_owned(),
-            name,
-            kind: kind_of(key.key_type()).0.to_owned(),
-            public,
-        });
+        authority.check_key_name(ctx, &name, id)?;
+        authority.put_key(ctx, &info)?;
         key.store(ctx, id)
     })
 }
 
 fn remove_key(ctx: &mut Context<'_>, id: &str) -> Result<(), Refusal> {
     check_id("key", id)?;
-    change(ctx, |ctx, authority| {
-        if authority.issuers.iter().any(|issuer| issuer.key == id) {
-            let text = "an issuer uses the key; delete the issuer first";
-            return Err(Refusal::Invalid(text.to_owned()));
-        }
-        authority.keys.retain(|key| key.id != id);
-        SigningKey::delete(ctx, id)
-    })
+    change(ctx, |ctx, authority| authority.remove_key(ctx, id))
 }
 
 #[derive(Deserialize)]
@@ -160,16 +156,15 @@ struct Issuer {
 }
 
 fn issuer_state(ctx: &mut Context<'_>, id: &str) -> Result<Option<Json>, Refusal> {
-    let authority = authority::load(ctx)?;
-    let is_unconstrained = authority.unconstrained.iter().any(|other| other == id);
-    let issuer = authority.issuers.iter().find(|issuer| issuer.id == id);
+    let authority = catalog::load(ctx)?;
+    let issuer = authority.issuer_by_id(ctx, id)?;
     Ok(issuer.map(|it| {
         json!([
             it.name,
             it.pem(),
             it.revoked_ms,
             it.settings,
-            is_unconstrained
+            it.is_unconstrained
         ])
     }))
 }
@@ -192,47 +187,27 @@ fn put_issuer(ctx: &mut Context<'_>, id: &str, data: &Json) -> Result<(), Refusa
     }
     let (certificate, _) = only_certificate("certificate", &given.certificate)?;
     change(ctx, |ctx, authority| {
-        authority
-            .issuers
-            .retain(|other| other.id != id || other.certificate == certificate);
-        authority.check_issuer_name(&given.name, id)?;
-        let (found, is_new) = authority.add_issuer(ctx, &certificate, "")?;
-        if !is_new && found != id {
+        let known = authority.first(ctx, &Term::certificate(&certificate))?;
+        if known.is_some_and(|known| known.id != id) {
             return Err(Refusal::field(
                 "certificate",
                 "is in the mount under another ID",
             ));
         }
-        for issuer in authority
-            .issuers
-            .iter_mut()
-            .filter(|issuer| issuer.id == found)
-        {
-            id.clone_into(&mut issuer.id);
-            issuer.name.clone_from(&given.name);
-            issuer.revoked_ms = given.revoked_ms;
-            issuer.settings = IssuerSettings {
-                revocation_signature_algorithm: algorithm_for(
-                    issuer,
-                    &given.settings.revocation_signature_algorithm,
-                )?,
-                ..given.settings.clone()
-            };
-        }
-        authority.unconstrained.retain(|other| other != id);
-        if given.disable_name_constraint_checks {
-            authority.unconstrained.push(id.to_owned());
-        }
-        Ok(())
+        let mut issuer = authority.new_issuer(ctx, id, &certificate, &given.name)?;
+        let algorithm = algorithm_for(&issuer, &given.settings.revocation_signature_algorithm)?;
+        issuer.revoked_ms = given.revoked_ms;
+        issuer.is_unconstrained = given.disable_name_constraint_checks;
+        issuer.settings = given.settings;
+        issuer.settings.revocation_signature_algorithm = algorithm;
+        issuer.limit_usage()?;
+        authority.put_issuer(ctx, &issuer)
     })
 }
 
 /// The default and the manual chains stay. They are other items, and a change would look like one by a client.
 fn remove_issuer(ctx: &mut Context<'_>, id: &str) -> Result<(), Refusal> {
-    change(ctx, |_, authority| {
-        authority.issuers.retain(|issuer| issuer.id != id);
-        Ok(())
-    })
+    change(ctx, |ctx, authority| authority.remove_issuer(ctx, id))
 }
 
 #[derive(Default, Deserialize)]
@@ -244,7 +219,7 @@ struct Defaults {
 }
 
 fn defaults_state(ctx: &mut Context<'_>, _: &str) -> Result<Option<Json>, Refusal> {
-    let authority = authority::load(ctx)?;
+    let authority = catalog::load(ctx)?;
     let state = json!([
         authority.default_issuer,
         authority.default_key,
@@ -311,9 +286,17 @@ struct Revocation {
 /// The names under which the revocation of a serial number can be stored.
 fn places(ctx: &mut Context<'_>, key: &str) -> Result<Vec<MountName>, Refusal> {
     let serial = serial(key)?;
+    let authority = catalog::load(ctx)?;
     let mut signers = vec![DELETED_ISSUER.to_owned(), NO_PARENT.to_owned()];
-    for issuer in &authority::load(ctx)?.issuers {
-        signers.push(signer_id(&issuer.parsed()?)?);
+    signers.extend(authority.inline_signers()?);
+    if let Some(imported) = IMPORTED_SIGNERS.load(ctx, &serial)? {
+        signers.push(imported.signer.clone());
+    } else if let Some(stored) = CERTIFICATES.load(ctx, &serial)?
+        && let Ok(parsed) = Certificate::from_der(&stored.der)
+        && let Some(issuer) = authority.issuer_of(ctx, &stored.der, &parsed)?
+    {
+        // A client may have revoked it here.
+        signers.push(issuer.signer()?.to_owned());
     }
     Ok(signers
         .iter()
@@ -336,20 +319,19 @@ fn put_revocation(ctx: &mut Context<'_>, key: &str, data: &Json) -> Result<(), R
     let given: Revocation = described(data)?;
     check_time("revoked_ms", given.revoked_ms)?;
     let (der, parsed) = decoded(&serial, &given.certificate)?;
-    let authority = authority::load(ctx)?;
-    let parent = issuer_of(&authority, &der, &parsed)?;
+    let authority = catalog::load(ctx)?;
+    let parent = authority.issuer_of(ctx, &der, &parsed)?;
+    let is_issuer = authority.first(ctx, &Term::certificate(&der))?.is_some();
     let signer = match parent.filter(|parent| parent.certificate != der) {
-        Some(parent) => signer_id(&parent.parsed()?)?,
-        None if authority
-            .issuers
-            .iter()
-            .any(|issuer| issuer.certificate == der) =>
-        {
-            NO_PARENT.to_owned()
-        }
+        Some(parent) => parent.signer()?.to_owned(),
+        None if is_issuer => NO_PARENT.to_owned(),
         None => DELETED_ISSUER.to_owned(),
     };
     remove_revocation(ctx, key)?;
+    if authority.issuer_records > 0 {
+        let signer = signer.clone();
+        IMPORTED_SIGNERS.store(ctx, &serial, &ImportedSigner { signer })?;
+    }
     let name = crl::revoked(ctx, &signer).with(serial);
     let revoked = Revoked {
         signer,
@@ -365,7 +347,7 @@ fn remove_revocation(ctx: &mut Context<'_>, key: &str) -> Result<(), Refusal> {
             ctx.txn.delete(&name)?;
         }
     }
-    Ok(())
+    IMPORTED_SIGNERS.delete(ctx, &serial(key)?)
 }
 
 /// The CRLs of the issuer whose ID is the key.
@@ -396,10 +378,10 @@ fn put_crl(ctx: &mut Context<'_>, id: &str, data: &Json) -> Result<(), Refusal> 
     if i64::try_from(given.last_number).is_err() {
         return Err(Refusal::field("last_number", "must be below 2^63"));
     }
-    let authority = authority::load(ctx)?;
-    let issuer = authority.issuer(id);
+    let authority = catalog::load(ctx)?;
+    let issuer = authority.issuer(ctx, id)?;
     let issuer = issuer.ok_or_else(|| Refusal::field("key", "is not the ID of an issuer"))?;
-    match crl::continue_after(ctx, &signer_id(&issuer.parsed()?)?, given.last_number)? {
+    match crl::continue_after(ctx, issuer.signer()?, given.last_number)? {
         Some(warning) => Err(Refusal::Invalid(warning)),
         None => Ok(ctx.txn.put(&mark, Zeroizing::new(vec![1]))?),
     }

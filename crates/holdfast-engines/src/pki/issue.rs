@@ -458,11 +458,12 @@ fn finish(
     };
     reply.warnings.extend(validity.warning);
     let wanted = call.fields.text("issuer_ref").unwrap_or_default();
-    let is_used = ca
-        .authority
-        .issuer(wanted)
-        .is_some_and(|issuer| issuer.id == ca.issuer.id);
-    if !is_used && !matches!(wanted, "" | "default") {
+    if !matches!(wanted, "" | "default")
+        && ca
+            .authority
+            .issuer(ctx, wanted)?
+            .is_none_or(|issuer| issuer.id != ca.issuer.id)
+    {
         reply = reply.warn(format!("issuer_ref was ignored. {}", ISSUER_OF_ROLE.help));
     }
     Ok(reply)

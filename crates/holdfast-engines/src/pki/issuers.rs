@@ -1,16 +1,13 @@
 //! Manages issuers.
 
-use super::authority::{
-    self, Authority, ISSUE, Issuer, IssuerSettings, READ, SIGN_CRL, UNKNOWN_ISSUER, signer_id,
-};
+use super::authority::{Authority, ISSUE, Issuer, IssuerSettings, READ, SIGN_CRL, UNKNOWN_ISSUER};
+use super::catalog::{self, DELETED_AT_ONCE};
 use super::config::URL_FIELDS;
 use super::constraints::DISABLE_CHECKS;
 use super::fetch::unknown_issuer;
 use super::issue::ISSUER;
-use super::revoke::{self, issuer_of};
-use super::signing::SigningKey;
 use super::x509::{ALGORITHMS, pem};
-use super::{crl, keys, list_or_null, revocation_ms};
+use super::{crl, keys, list_or_null, revocation_ms, revoke};
 use crate::support::fields::{flag, list, secret, text};
 use crate::support::input::{pem_error, updated};
 use holdfast_contract::{
@@ -128,7 +125,15 @@ impl Issuer {
     }
 }
 
-fn shown(authority: &Authority, issuer: &Issuer) -> Result<Reply, Refusal> {
+/// The issuers in `manual_chain` that have not been deleted.
+fn manual_chain(issuer: &Issuer, chain: &[Issuer]) -> Vec<String> {
+    let mut ids = issuer.settings.manual_chain.clone();
+    ids.retain(|id| chain.iter().any(|other| other.id == *id));
+    ids
+}
+
+fn shown(ctx: &mut Context<'_>, authority: &Authority, issuer: &Issuer) -> Result<Reply, Refusal> {
+    let chain = authority.chain(ctx, issuer)?;
     let settings = serde_json::to_value(&issuer.settings);
     let mut data = settings.map_err(|_| Refusal::Internal("settings have no JSON form"))?;
     let allowed = issuer
@@ -142,15 +147,15 @@ fn shown(authority: &Authority, issuer: &Issuer) -> Result<Reply, Refusal> {
     usage.dedup();
     data["usage"] = usage.join(",").into();
     data["certificate"] = issuer.pem().into();
-    data["ca_chain"] = authority.chain(issuer).map(Issuer::pem).collect();
-    data["manual_chain"] = list_or_null(&issuer.settings.manual_chain);
+    data["ca_chain"] = chain.iter().map(Issuer::pem).collect();
+    data["manual_chain"] = list_or_null(&manual_chain(issuer, &chain));
     let urls = issuer.settings.urls();
     if !urls.is_empty() {
         for (name, list) in urls.lists() {
             data[name] = list_or_null(list);
         }
     }
-    data[DISABLE_CHECKS.name] = authority.unconstrained.contains(&issuer.id).into();
+    data[DISABLE_CHECKS.name] = issuer.is_unconstrained.into();
     data["issuer_id"] = issuer.id.as_str().into();
     data["issuer_name"] = issuer.name.as_str().into();
     data["key_id"] = issuer.key.as_str().into();
@@ -163,9 +168,9 @@ fn shown(authority: &Authority, issuer: &Issuer) -> Result<Reply, Refusal> {
 }
 
 fn read(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let authority = authority::load(ctx)?;
-    match authority.issuer(call.param("issuer_ref")) {
-        Some(issuer) => shown(&authority, issuer),
+    let authority = catalog::load(ctx)?;
+    match authority.issuer(ctx, call.param("issuer_ref"))? {
+        Some(issuer) => shown(ctx, &authority, &issuer),
         None => Ok(unknown_issuer(call)),
     }
 }
@@ -205,6 +210,7 @@ pub(super) fn algorithm_for(issuer: &Issuer, given: &str) -> Result<String, Refu
 
 /// The settings of an issuer after a request.
 fn changed_settings(
+    ctx: &mut Context<'_>,
     authority: &Authority,
     issuer: &Issuer,
     base: &IssuerSettings,
@@ -220,6 +226,13 @@ fn changed_settings(
             "this issuer was revoked, so it cannot issue certificates again; create a new one";
         return Err(Refusal::field("usage", what));
     }
+    if !issuer.may(SIGN_CRL) && issuer.lacks_crl_sign()? {
+        if usage.iter().any(|usage| usage == SIGN_CRL) {
+            let what = "cannot contain crl-signing, because the issuer's certificate lacks the CRLSign KeyUsage; have it reissued with that";
+            return Err(Refusal::field("usage", what));
+        }
+        settings.usage.retain(|usage| usage != SIGN_CRL);
+    }
     if let Some(first) = settings
         .manual_chain
         .first_mut()
@@ -230,9 +243,9 @@ fn changed_settings(
     for reference in &mut settings.manual_chain {
         let what = "must contain only issuers of this mount";
         let found = authority
-            .issuer(reference)
+            .issuer(ctx, reference)?
             .ok_or_else(|| Refusal::field("manual_chain", what))?;
-        *reference = found.id.clone();
+        *reference = found.id;
     }
     if settings
         .manual_chain
@@ -250,51 +263,43 @@ fn changed_settings(
 }
 
 fn change(ctx: &mut Context<'_>, call: &Call, keep: bool) -> Result<Reply, Refusal> {
-    let mut authority = (*authority::load(ctx)?).clone();
-    let issuer = authority.issuer(call.param("issuer_ref"));
-    let issuer = issuer.ok_or(Refusal::NotFound)?.clone();
+    let mut authority = (*catalog::load(ctx)?).clone();
+    let issuer = authority.issuer(ctx, call.param("issuer_ref"))?;
+    let mut issuer = issuer.ok_or(Refusal::NotFound)?;
+    let could_sign_crls = issuer.may(SIGN_CRL);
     let base = if keep {
-        issuer.settings.clone()
+        IssuerSettings {
+            manual_chain: manual_chain(&issuer, &authority.chain(ctx, &issuer)?),
+            ..issuer.settings.clone()
+        }
     } else {
         IssuerSettings::default()
     };
-    let settings = changed_settings(&authority, &issuer, &base, &call.fields)?;
-    let kept = keep && authority.unconstrained.contains(&issuer.id);
-    authority.unconstrained.retain(|id| *id != issuer.id);
-    if call.fields.boolean(DISABLE_CHECKS.name).unwrap_or(kept) {
-        authority.unconstrained.push(issuer.id.clone());
+    issuer.settings = changed_settings(ctx, &authority, &issuer, &base, &call.fields)?;
+    let kept = keep && issuer.is_unconstrained;
+    issuer.is_unconstrained = call.fields.boolean(DISABLE_CHECKS.name).unwrap_or(kept);
+    match call.fields.text("issuer_name") {
+        None if keep => {}
+        name => name.unwrap_or_default().clone_into(&mut issuer.name),
     }
-    let name = match call.fields.text("issuer_name") {
-        None if keep => issuer.name.clone(),
-        name => name.unwrap_or_default().to_owned(),
-    };
-    authority.check_issuer_name(&name, &issuer.id)?;
-    for other in &mut authority.issuers {
-        if other.id == issuer.id {
-            other.settings = settings.clone();
-            other.name.clone_from(&name);
-        }
-    }
-    authority.connect()?;
-    authority::store(ctx, &authority)?;
-    let changed = authority.issuer(&issuer.id).ok_or(Refusal::NotFound)?;
-    let mut reply = shown(&authority, changed)?;
+    authority.check_issuer_name(ctx, &issuer.name, &issuer.id)?;
+    authority.put_issuer(ctx, &issuer)?;
+    catalog::store(ctx, &mut authority)?;
+    let mut reply = shown(ctx, &authority, &issuer)?;
     // Its CRL lacks what was revoked while it could not sign.
-    if changed.may(SIGN_CRL) && !issuer.may(SIGN_CRL) {
-        reply.warnings.extend(crl::rebuild_all(ctx)?);
+    if issuer.may(SIGN_CRL) && !could_sign_crls {
+        reply.warnings = crl::rebuild(ctx, &authority, &[issuer])?;
     }
     Ok(reply)
 }
 
 fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut authority = (*authority::load(ctx)?).clone();
-    let Some(id) = authority
-        .issuer(call.param("issuer_ref"))
-        .map(|issuer| issuer.id.clone())
-    else {
+    let mut authority = (*catalog::load(ctx)?).clone();
+    let Some(Issuer { id, .. }) = authority.issuer(ctx, call.param("issuer_ref"))? else {
         return Ok(Reply::none().warn("the issuer does not exist"));
     };
-    authority.issuers.retain(|issuer| issuer.id != id);
+    authority.remove_issuer(ctx, &id)?;
+    // Nodes of earlier versions would show the ID.
     for issuer in &mut authority.issuers {
         issuer.settings.manual_chain.retain(|other| *other != id);
     }
@@ -302,8 +307,7 @@ fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     if was_default {
         authority.default_issuer.clear();
     }
-    authority.connect()?;
-    authority::store(ctx, &authority)?;
+    catalog::store(ctx, &mut authority)?;
     Ok(if was_default {
         Reply::none().warn("the mount has no default issuer now; choose one with config/issuers")
     } else {
@@ -313,26 +317,21 @@ fn delete(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn revoke_issuer(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut authority = (*authority::load(ctx)?).clone();
-    let issuer = authority.issuer(call.param("issuer_ref"));
-    let issuer = issuer.ok_or(Refusal::NotFound)?.clone();
+    let mut authority = (*catalog::load(ctx)?).clone();
+    let issuer = authority.issuer(ctx, call.param("issuer_ref"))?;
+    let mut issuer = issuer.ok_or(Refusal::NotFound)?;
     let certificate = issuer.parsed()?;
-    let now_ms = revocation_ms(ctx);
-    for other in &mut authority.issuers {
-        if other.id == issuer.id && other.revoked_ms == 0 {
-            other.revoked_ms = now_ms;
-        }
+    if issuer.revoked_ms == 0 {
+        issuer.revoked_ms = revocation_ms(ctx);
     }
-    authority::store(ctx, &authority)?;
-    let parent = issuer_of(&authority, &issuer.certificate, &certificate)?;
-    let parent = parent.filter(|parent| parent.id != issuer.id);
-    let revoked = authority.issuer(&issuer.id).ok_or(Refusal::NotFound)?;
-    let mut reply = shown(&authority, revoked)?;
-    if let Some(parent) = parent {
-        let signer = signer_id(&parent.parsed()?)?;
+    authority.put_issuer(ctx, &issuer)?;
+    catalog::store(ctx, &mut authority)?;
+    let parent = authority.issuer_of(ctx, &issuer.certificate, &certificate)?;
+    let mut reply = shown(ctx, &authority, &issuer)?;
+    if let Some(parent) = parent.filter(|parent| parent.id != issuer.id) {
         revoke::add(
             ctx,
-            &signer,
+            parent.signer()?,
             &issuer.certificate,
             &certificate,
             Some(&mut reply),
@@ -349,11 +348,11 @@ fn shown_default(authority: &Authority) -> Reply {
 }
 
 fn read_default(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    Ok(shown_default(&*authority::load(ctx)?))
+    Ok(shown_default(&*catalog::load(ctx)?))
 }
 
 fn write_default(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut authority = (*authority::load(ctx)?).clone();
+    let mut authority = (*catalog::load(ctx)?).clone();
     let replaces = call.path.as_str() == "root/replace";
     let reference = match call.fields.text("default").unwrap_or_default() {
         "" if replaces => "next",
@@ -363,17 +362,17 @@ fn write_default(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         return Err(Refusal::field("default", "is required"));
     }
     if !reference.is_empty() {
-        let found = authority.issuer(reference);
+        let found = authority.issuer(ctx, reference)?;
         let what = format!("is not the id or name of an issuer ({UNKNOWN_ISSUER})");
         let found = found.ok_or_else(|| Refusal::field("default", &what))?;
-        authority.default_issuer = found.id.clone();
+        authority.default_issuer = found.id;
     }
     if let Some(follow) = call.fields.boolean("default_follows_latest_issuer") {
         authority.follow_latest = follow;
     }
-    authority::store(ctx, &authority)?;
+    catalog::store(ctx, &mut authority)?;
     let reply = shown_default(&authority);
-    Ok(match authority.issuer("default") {
+    Ok(match authority.issuer(ctx, "default")? {
         Some(issuer) if issuer.key.is_empty() => {
             reply.warn("the default issuer has no key, so it cannot issue; import its key, or choose another issuer")
         }
@@ -385,15 +384,22 @@ fn write_default(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn delete_all(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    let old = authority::load(ctx)?;
-    for key in &old.keys {
-        SigningKey::delete(ctx, &key.id)?;
+    let mut authority = (*catalog::load(ctx)?).clone();
+    authority.default_issuer.clear();
+    authority.default_key.clear();
+    let mut rest = Vec::new();
+    for id in authority.next_issuers(ctx, &mut rest, DELETED_AT_ONCE)? {
+        authority.remove_issuer(ctx, &id)?;
     }
-    let empty = Authority {
-        follow_latest: old.follow_latest,
-        ..Authority::default()
-    };
-    authority::store(ctx, &empty)?;
+    if rest.is_empty() {
+        for id in authority.key_ids(ctx)?.iter().take(DELETED_AT_ONCE) {
+            authority.remove_key(ctx, id)?;
+        }
+    }
+    catalog::store(ctx, &mut authority)?;
+    if authority.issuer_records + authority.key_records + authority.keys.len() > 0 {
+        return Ok(Reply::again());
+    }
     Ok(Reply::none()
         .warn("all issuers and keys were deleted; issuer/:issuer_ref and key/:key_ref delete one"))
 }
@@ -415,15 +421,18 @@ fn add(ctx: &mut Context<'_>, call: &Call, accepted: &[PemKind]) -> Result<Reply
     let text = call.fields.text(field).unwrap_or_default();
     let blocks = pem_blocks(text, accepted).map_err(pem_error(field))?;
     let of_kind = |kind| blocks.iter().filter(move |block| block.kind == kind);
-    let mut authority = (*authority::load(ctx)?).clone();
-    let (mut new_keys, mut old_keys) = (Vec::new(), Vec::new());
+    let mut authority = (*catalog::load(ctx)?).clone();
+    let (mut new_keys, mut old_keys, mut changed) = (Vec::new(), Vec::new(), Vec::new());
     for block in of_kind(PemKind::PrivateKey) {
-        let (id, new) = authority.add_key(ctx, &keys::from_block(block)?.into(), "")?;
-        if new { &mut new_keys } else { &mut old_keys }.push(id);
+        let (key, new) = authority.add_key(ctx, &keys::from_block(block)?.into(), "")?;
+        if new {
+            changed.extend(authority.issuers_with(ctx, &key)?);
+        }
+        if new { &mut new_keys } else { &mut old_keys }.push(key.id);
     }
-    let (mut new_issuers, mut old_issuers) = (Vec::new(), Vec::new());
+    let (mut added, mut known) = (Vec::new(), Vec::new());
     for block in of_kind(PemKind::Certificate) {
-        let (id, new) = authority
+        let (issuer, new) = authority
             .add_issuer(ctx, &block.der, "")
             .map_err(|why| match why {
                 Refusal::Invalid(text) => {
@@ -431,37 +440,35 @@ fn add(ctx: &mut Context<'_>, call: &Call, accepted: &[PemKind]) -> Result<Reply
                 }
                 other => other,
             })?;
-        if new {
-            &mut new_issuers
-        } else {
-            &mut old_issuers
-        }
-        .push(id);
+        if new { &mut added } else { &mut known }.push(issuer);
     }
-    authority.choose_default(&new_issuers);
-    authority::store(ctx, &authority)?;
-    let mut mapping = Object::new();
-    let mut without_key = !new_issuers.is_empty();
-    for id in new_issuers.iter().chain(&old_issuers) {
-        let key = authority
-            .issuer(id)
-            .map(|issuer| issuer.key.clone())
-            .unwrap_or_default();
-        without_key &= key.is_empty();
-        mapping.insert(id.clone(), key.into());
-    }
+    authority.choose_default(&added);
+    catalog::store(ctx, &mut authority)?;
+    let pair = |issuer: &Issuer| (issuer.id.clone(), json!(issuer.key));
+    let mapping: Object = added.iter().chain(&known).map(pair).collect();
+    let ids = |issuers: &[Issuer]| Vec::from_iter(issuers.iter().map(|it| it.id.clone()));
     let mut reply = Reply::json(json!({
-        "imported_issuers": list_or_null(&new_issuers),
+        "imported_issuers": list_or_null(&ids(&added)),
         "imported_keys": list_or_null(&new_keys),
-        "existing_issuers": list_or_null(&old_issuers),
+        "existing_issuers": list_or_null(&ids(&known)),
         "existing_keys": list_or_null(&old_keys),
         "mapping": mapping,
     }));
-    reply.warnings = crl::rebuild_all(ctx)?;
+    let without_key = !added.is_empty() && added.iter().chain(&known).all(|it| it.key.is_empty());
+    changed.extend(added.into_iter().chain(known));
+    reply.warnings = crl::rebuild(ctx, &authority, &changed)?;
     if without_key {
         let text =
             "the mount has no private key for these certificates, so they cannot issue others";
         reply.warnings.push(text.to_owned());
+    }
+    for issuer in &changed {
+        if !issuer.key.is_empty() && !issuer.may(SIGN_CRL) && issuer.lacks_crl_sign()? {
+            reply.warnings.push(format!(
+                "the issuer {} publishes no CRL, because its certificate lacks the key usage CRLSign; use OCSP, or have it reissued",
+                issuer.id
+            ));
+        }
     }
     Ok(reply)
 }

@@ -1,6 +1,7 @@
 //! Private keys: generating, importing and returning them.
 
-use super::authority::{self, Authority};
+use super::authority::{Authority, KeyInfo};
+use super::catalog;
 use super::issuers::{BUNDLE, DEFAULT};
 use super::signing::SigningKey;
 use super::x509::{encoded, hex_text, key_id, pem, public_key};
@@ -256,12 +257,12 @@ pub(super) fn public_kind(key: &SubjectPublicKeyInfo) -> Option<(&'static str, u
 }
 
 fn list_keys(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let authority = authority::load(ctx)?;
-    let mut ids: Vec<String> = authority.keys.iter().map(|key| key.id.clone()).collect();
-    ids.sort_unstable();
-    let ids = page(call, ids);
+    let authority = catalog::load(ctx)?;
+    let ids = page(call, authority.key_ids(ctx)?);
     let mut details = Object::new();
-    for key in authority.keys.iter().filter(|key| ids.contains(&key.id)) {
+    for id in &ids {
+        let key = ctx.unverified(|ctx| authority.key_by_id(ctx, id))?;
+        let key = key.ok_or(Refusal::Internal("a listed key is missing"))?;
         let is_default = key.id == authority.default_key;
         let detail = json!({ "key_name": key.name, "is_default": is_default });
         details.insert(key.id.clone(), detail);
@@ -269,8 +270,7 @@ fn list_keys(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     Ok(Reply::keys(ids)?.with("key_info", details))
 }
 
-fn shown_key(authority: &Authority, reference: &str) -> Result<Reply, Refusal> {
-    let key = authority.key(reference).ok_or(Refusal::NotFound)?;
+fn shown_key(key: &KeyInfo) -> Result<Reply, Refusal> {
     let public = encoded(SubjectPublicKeyInfo::from_der(&key.public))?;
     Ok(Reply::json(json!({
         "key_id": key.id,
@@ -281,60 +281,46 @@ fn shown_key(authority: &Authority, reference: &str) -> Result<Reply, Refusal> {
 }
 
 fn read_key(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let authority = authority::load(ctx)?;
-    let reference = call.param("key_ref");
-    let mut reply = shown_key(&authority, reference)?;
-    let id = authority.key(reference).map(|key| key.id.as_str());
-    if let (Some(SigningKey::Managed(key)), Some(data)) = (
-        SigningKey::load(ctx, id.unwrap_or_default())?,
-        &mut reply.data,
-    ) {
+    let key = catalog::load(ctx)?.key(ctx, call.param("key_ref"))?;
+    let key = key.ok_or(Refusal::NotFound)?;
+    let mut reply = shown_key(&key)?;
+    if let (Some(SigningKey::Managed(key)), Some(data)) =
+        (SigningKey::load(ctx, &key.id)?, &mut reply.data)
+    {
         data.insert("managed_key_name".to_owned(), key.name.as_str().into());
     }
     Ok(reply)
 }
 
 fn write_key(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut authority = (*authority::load(ctx)?).clone();
-    let id = authority
-        .key(call.param("key_ref"))
-        .ok_or(Refusal::NotFound)?
-        .id
-        .clone();
+    let mut authority = (*catalog::load(ctx)?).clone();
+    let key = authority.key(ctx, call.param("key_ref"))?;
+    let mut key = key.ok_or(Refusal::NotFound)?;
     let name = call.fields.text("key_name").unwrap_or_default();
-    authority.check_key_name(name, &id)?;
-    for key in authority.keys.iter_mut().filter(|key| key.id == id) {
-        name.clone_into(&mut key.name);
-    }
-    authority::store(ctx, &authority)?;
-    shown_key(&authority, &id)
+    authority.check_key_name(ctx, name, &key.id)?;
+    name.clone_into(&mut key.name);
+    authority.put_key(ctx, &key)?;
+    catalog::store(ctx, &mut authority)?;
+    shown_key(&key)
 }
 
 fn delete_key(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut authority = (*authority::load(ctx)?).clone();
-    let Some(id) = authority
-        .key(call.param("key_ref"))
-        .map(|key| key.id.clone())
-    else {
+    let mut authority = (*catalog::load(ctx)?).clone();
+    let Some(KeyInfo { id, .. }) = authority.key(ctx, call.param("key_ref"))? else {
         return Ok(Reply::none());
     };
-    if authority.issuers.iter().any(|issuer| issuer.key == id) {
-        let text = "an issuer uses the key; delete the issuer first";
-        return Err(Refusal::Invalid(text.to_owned()));
-    }
-    authority.keys.retain(|key| key.id != id);
+    authority.remove_key(ctx, &id)?;
     let mut reply = Reply::none();
     if authority.default_key == id {
         authority.default_key.clear();
         reply = reply.warn("the mount has no default key now; choose one with config/keys");
     }
-    SigningKey::delete(ctx, &id)?;
-    authority::store(ctx, &authority)?;
+    catalog::store(ctx, &mut authority)?;
     Ok(reply)
 }
 
 fn generate_key(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut authority = (*authority::load(ctx)?).clone();
+    let mut authority = (*catalog::load(ctx)?).clone();
     let (key, exported) = match call.param("type") {
         "kms" => (SigningKey::named(ctx, &call.fields)?, Object::new()),
         kind @ ("internal" | "exported") => generated(ctx, &call.fields, kind == "exported")?,
@@ -343,9 +329,9 @@ fn generate_key(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
         }
     };
     let name = call.fields.text("key_name").unwrap_or_default();
-    let (id, _) = authority.add_key(ctx, &key, name)?;
-    authority::store(ctx, &authority)?;
-    let mut reply = shown_key(&authority, &id)?;
+    let (key, _) = authority.add_key(ctx, &key, name)?;
+    catalog::store(ctx, &mut authority)?;
+    let mut reply = shown_key(&key)?;
     if let Some(data) = &mut reply.data {
         data.extend(exported);
     }
@@ -356,11 +342,11 @@ fn import_key(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let text = call.fields.text(BUNDLE.name).unwrap_or_default();
     let block = pem_block(text, &[PemKind::PrivateKey]).map_err(pem_error(BUNDLE.name))?;
     let key = from_block(&block)?;
-    let mut authority = (*authority::load(ctx)?).clone();
+    let mut authority = (*catalog::load(ctx)?).clone();
     let name = call.fields.text("key_name").unwrap_or_default();
-    let (id, _) = authority.add_key(ctx, &key.into(), name)?;
-    authority::store(ctx, &authority)?;
-    shown_key(&authority, &id)
+    let (key, _) = authority.add_key(ctx, &key.into(), name)?;
+    catalog::store(ctx, &mut authority)?;
+    shown_key(&key)
 }
 
 fn shown_default_key(authority: &Authority) -> Reply {
@@ -368,18 +354,14 @@ fn shown_default_key(authority: &Authority) -> Reply {
 }
 
 fn read_default_key(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    Ok(shown_default_key(&*authority::load(ctx)?))
+    Ok(shown_default_key(&*catalog::load(ctx)?))
 }
 
 fn write_default_key(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let mut authority = (*authority::load(ctx)?).clone();
-    let found = authority.key(call.fields.text("default").unwrap_or_default());
+    let mut authority = (*catalog::load(ctx)?).clone();
+    let found = authority.key(ctx, call.fields.text("default").unwrap_or_default())?;
     let what = "is not the id or name of a key (unable to find PKI key for reference)";
-    let id = found
-        .ok_or_else(|| Refusal::field("default", what))?
-        .id
-        .clone();
-    authority.default_key = id;
-    authority::store(ctx, &authority)?;
+    authority.default_key = found.ok_or_else(|| Refusal::field("default", what))?.id;
+    catalog::store(ctx, &mut authority)?;
     Ok(shown_default_key(&authority))
 }

@@ -4,7 +4,10 @@
 //!
 //! | name | content |
 //! |---|---|
-//! | `authority` | all issuers, and what is public about the keys |
+//! | `authority` | the defaults, and the issuers and keys that earlier versions have added |
+//! | `issuer/{id}` | an issuer |
+//! | `key-info/{id}` | what is public about a key |
+//! | `index/{kind}/{term}` | the IDs of the issuers or keys with a name, subject or hash |
 //! | `key/{id}` | a private key |
 //! | `managed/{id}` | the name of a key in a hardware security module |
 //! | `config`, `auto-tidy`, `acme` | settings |
@@ -14,6 +17,8 @@
 //! | `unpublished/{signer}/{serial}` | marks a revocation that waits for its CRL |
 //! | `crl/{signer}`, `delta/{signer}` | a revocation list, with its parts below |
 //! | `imported-crl/{issuer}` | marks that the issuer's CRL numbers continue those of another server |
+//! | `imported-revocation/{serial}` | the signer of an imported revocation |
+//! | `rebuild/{kind}` | the CRLs that a request has left to the job |
 //! | `tidy` | progress of a run that deletes expired records |
 //!
 //! A signer is the name and key of an issuer, see [`authority::signer_id`].
@@ -21,10 +26,12 @@
 mod acme;
 mod authority;
 mod ca_extensions;
+mod catalog;
 mod certify;
 mod config;
 mod constraints;
 mod crl;
+mod crl_rebuild;
 mod crl_signing;
 mod csr;
 mod fetch;
@@ -69,6 +76,7 @@ pub(crate) static PKI: Kind = Kind::new(
         acme::ROUTES,
     ],
 )
+.held(&[signing::HELD])
 .topics(&[
     ("key", RecordTopic::Keys),
     ("managed", RecordTopic::Keys),
@@ -77,9 +85,15 @@ pub(crate) static PKI: Kind = Kind::new(
     ("crl", RecordTopic::Bookkeeping),
     ("delta", RecordTopic::Bookkeeping),
     ("unpublished", RecordTopic::Bookkeeping),
+    ("index", RecordTopic::Bookkeeping),
+    ("rebuild", RecordTopic::Bookkeeping),
+    ("imported-revocation", RecordTopic::Bookkeeping),
     ("tidy", RecordTopic::Bookkeeping),
 ])
-.meanings(&[("authority", authority::undone)])
+.meanings(&[
+    ("authority", authority::undone),
+    ("issuer", authority::issuer_undone),
+])
 .leases(&revoke::LEASES)
 .imports(&[import::IMPORTS, acme::IMPORTS])
 .jobs(&[Job {
@@ -123,9 +137,12 @@ fn list_or_null(list: &[String]) -> serde_json::Value {
 /// Replaces revocation lists before they end, and deletes what has expired.
 fn maintain(ctx: &mut Context<'_>) -> Result<Option<Duration>, Refusal> {
     let config = config::load(ctx)?;
-    if crl::maintain(ctx, &config.crl)?
-        || (is_date_certain(ctx) && (tidy::maintain(ctx)? || acme::maintain(ctx)?))
-    {
+    let built = crl_rebuild::maintain(ctx, &config.crl)?;
+    // In a large mount, some delta CRL can always be due.
+    let is_tidying = built != Some(crl::Kind::Complete)
+        && is_date_certain(ctx)
+        && (tidy::maintain(ctx)? || acme::maintain(ctx)?);
+    if built.is_some() || is_tidying {
         return Ok(Some(SOON));
     }
     let delta = Duration::from_secs(config.crl.delta_interval_s());

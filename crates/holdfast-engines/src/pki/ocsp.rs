@@ -2,7 +2,8 @@
 //!
 //! The issuer signs the responses itself. A request may ask for several certificates of one issuer.
 
-use super::authority::{self, Authority, Issuer, SIGN_OCSP};
+use super::authority::{Issuer, SIGN_OCSP};
+use super::catalog::{self, Term};
 use super::config::{self, seconds};
 use super::request_ms;
 use super::revoke::revocation;
@@ -79,8 +80,7 @@ fn respond(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let Some(first) = first.filter(|_| request.requests.len() <= CERTIFICATES_MAX) else {
         return Ok(failed(Failure::Malformed));
     };
-    let authority = authority::load(ctx)?;
-    let Some(issuer) = find(&authority, &first.certificate)? else {
+    let Some(issuer) = &find(ctx, &first.certificate)? else {
         return Ok(failed(Failure::Unauthorized));
     };
     let now_s = request_ms(ctx)? / 1000;
@@ -151,20 +151,15 @@ fn moment(seconds: u64) -> Result<GeneralizedTime, Refusal> {
 }
 
 /// The issuer with these hashes of its name and key, if it may sign responses.
-fn find<'a>(authority: &'a Authority, id: &CertificateId) -> Result<Option<&'a Issuer>, Refusal> {
-    for issuer in &authority.issuers {
-        if issuer.key.is_empty() || !issuer.may(SIGN_OCSP) {
-            continue;
-        }
+fn find(ctx: &mut Context<'_>, id: &CertificateId) -> Result<Option<Issuer>, Refusal> {
+    let term = Term::key_hash(id.key_hash.as_bytes());
+    catalog::load(ctx)?.find(ctx, &term, |issuer| {
         let certificate = issuer.parsed()?;
         let tbs = certificate.tbs_certificate();
         let name = der(&raw_subject(&issuer.certificate)?)?;
         let key = tbs.subject_public_key_info().subject_public_key.raw_bytes();
-        if id.is_issued_by(&name, key) {
-            return Ok(Some(issuer));
-        }
-    }
-    Ok(None)
+        Ok(!issuer.key.is_empty() && issuer.may(SIGN_OCSP) && id.is_issued_by(&name, key))
+    })
 }
 
 fn status(ctx: &mut Context<'_>, issuer: &Issuer, serial: &SerialNumber) -> Result<Any, Refusal> {

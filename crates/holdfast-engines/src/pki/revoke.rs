@@ -1,12 +1,13 @@
 //! Revokes certificates.
 
-use super::authority::{self, Authority, Issuer, is_issued_by, signer_id};
+use super::authority::{Authority, Issuer};
+use super::catalog::{self, Term};
 use super::certify::{CERTIFICATES, Issued, store};
-use super::crl::{self, PAGE, Revoked};
+use super::crl::{self, Kind, PAGE, Revoked};
 use super::csr::only_certificate;
 use super::issue::LeaseData;
-use super::x509::{Signed, encoded, not_after_s, serial_from, serial_of};
-use super::{is_date_certain, keys, request_ms, revocation_ms};
+use super::x509::{encoded, not_after_s, serial_from, serial_of};
+use super::{crl_rebuild, is_date_certain, keys, revocation_ms};
 use crate::support::fields::{secret, text};
 use crate::support::listing::{AFTER, LIMIT, limit, page};
 use der::Decode;
@@ -81,21 +82,6 @@ pub(super) static LEASES: LeaseHandlers = LeaseHandlers {
     revoke: revoke_lease,
 };
 
-/// The issuer of a certificate, if it is here.
-pub(super) fn issuer_of<'a>(
-    authority: &'a Authority,
-    der: &[u8],
-    certificate: &Certificate,
-) -> Result<Option<&'a Issuer>, Refusal> {
-    let signed = Signed::parse(der).ok_or(Refusal::Internal("a certificate is not valid"))?;
-    for issuer in &authority.issuers {
-        if is_issued_by(certificate, &signed, &issuer.parsed()?) {
-            return Ok(Some(issuer));
-        }
-    }
-    Ok(None)
-}
-
 /// The signer under which a revocation is recorded. `None` for a certificate of another CA.
 fn signer_of(
     ctx: &mut Context<'_>,
@@ -103,8 +89,8 @@ fn signer_of(
     der: &[u8],
     certificate: &Certificate,
 ) -> Result<Option<String>, Refusal> {
-    if let Some(issuer) = issuer_of(authority, der, certificate)? {
-        return signer_id(&issuer.parsed()?).map(Some);
+    if let Some(issuer) = authority.issuer_of(ctx, der, certificate)? {
+        return Ok(Some(issuer.signer()?.to_owned()));
     }
     let stored = CERTIFICATES.load(ctx, &serial_of(certificate))?;
     // Nodes before format 4 would leave the certificate out of their CRLs.
@@ -119,10 +105,8 @@ pub(super) fn revocation(
     issuer: Option<&Issuer>,
     serial: &str,
 ) -> Result<Option<Revoked>, Refusal> {
-    let own = issuer
-        .map(|issuer| signer_id(&issuer.parsed()?))
-        .transpose()?;
-    for signer in own.as_deref().into_iter().chain([crl::DELETED_ISSUER]) {
+    let own = issuer.map(Issuer::signer).transpose()?;
+    for signer in own.into_iter().chain([crl::DELETED_ISSUER]) {
         let name = crl::revoked(ctx, signer).with(serial);
         if let Some(found) = ctx.txn.load::<Revoked>(&name)? {
             return Ok(Some((*found).clone()));
@@ -177,12 +161,8 @@ pub(super) fn revoke_certificate(
     der: &[u8],
     certificate: &Certificate,
 ) -> Result<Reply, Refusal> {
-    let authority = authority::load(ctx)?;
-    if authority
-        .issuers
-        .iter()
-        .any(|issuer| issuer.certificate == der)
-    {
+    let authority = catalog::load(ctx)?;
+    if authority.first(ctx, &Term::certificate(der))?.is_some() {
         let text = "this is the certificate of an issuer; use issuer/:issuer_ref/revoke";
         return Err(Refusal::Invalid(text.to_owned()));
     }
@@ -260,7 +240,7 @@ fn revoke_lease(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {
         return Ok(());
     }
     let certificate = encoded(Certificate::from_der(&stored.der))?;
-    let authority = authority::load(ctx)?;
+    let authority = catalog::load(ctx)?;
     if let Some(signer) = signer_of(ctx, &authority, &stored.der, &certificate)? {
         let mut reply = ctx.shared_step().map(|_| Reply::none());
         add(ctx, &signer, &stored.der, &certificate, reply.as_mut())?;
@@ -301,19 +281,9 @@ fn list(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
 }
 
 fn rotate(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    // While the date is unknown, 503 makes clients try again. A warning would not.
-    request_ms(ctx)?;
-    crl::rebuild_all(ctx).map(rotated)
+    crl_rebuild::rotate(ctx, Kind::Complete)
 }
 
 fn rotate_deltas(ctx: &mut Context<'_>, _: &Call) -> Result<Reply, Refusal> {
-    request_ms(ctx)?;
-    crl::rebuild_deltas(ctx).map(rotated)
-}
-
-/// Each warning is about a list that was not built.
-fn rotated(warnings: Vec<String>) -> Reply {
-    let mut reply = Reply::json(json!({ "success": warnings.is_empty() }));
-    reply.warnings = warnings;
-    reply
+    crl_rebuild::rotate(ctx, Kind::Delta)
 }

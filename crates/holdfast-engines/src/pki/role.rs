@@ -2,7 +2,7 @@
 
 use super::keys::{key_type, kind_of, public_kind};
 use super::subject::{LEGACY, SUBJECT_ORDER, VAULT, extended_usages, key_usages, oids};
-use super::{authority, names, policies};
+use super::{catalog, names, policies};
 use crate::support::fields::{ROLE, duration, flag, inert, list, number, public, shown, text};
 use crate::support::input::{self, updated};
 use crate::support::named::{self, Named};
@@ -354,10 +354,10 @@ impl Role {
             validation.make_ascii_lowercase();
         }
         if self.signature_bits == 0 {
-            let authority = authority::load(ctx)?;
+            let authority = catalog::load(ctx)?;
             let issuer = authority
-                .issuer(&self.issuer_ref)
-                .map(authority::Issuer::parsed);
+                .issuer(ctx, &self.issuer_ref)?
+                .map(|issuer| issuer.parsed());
             let kind = issuer
                 .transpose()?
                 .and_then(|issuer| public_kind(issuer.tbs_certificate().subject_public_key_info()));

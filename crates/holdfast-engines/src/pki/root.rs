@@ -2,6 +2,7 @@
 
 use super::authority::{self, Authority, Ca, ISSUE};
 use super::ca_extensions::ca_extensions;
+use super::catalog::{self, Term};
 use super::certify::{self, Issued, Validity, new_serial, shown, sign_template};
 use super::config::{self, address_extensions};
 use super::constraints::{EXCLUDED, PERMITTED};
@@ -11,7 +12,7 @@ use super::issue::{
     self, CSR, ISSUER, ISSUER_CHOICE, NAME_FIELDS, SIGNATURE_FIELDS, VALIDITY_FIELDS, given_names,
 };
 use super::keys::{self, FORMAT_FIELDS, Format, KEY_FIELDS, Output, PUBLIC_FORMAT_FIELDS};
-use super::names::{Rules, host};
+use super::names::{Rules, host, without_final_dot};
 use super::role::Role;
 use super::signing::SigningKey;
 use super::subject::{SUBJECT_FIELDS, SUBJECT_ORDER, any_key_usages, requested, subject};
@@ -256,14 +257,11 @@ fn ca_subject(
         ..role.clone()
     };
     let legacy = subject(&legacy, common_name, &serial, &[])?;
-    let mut known = Vec::from_iter(csr.map(|csr| csr.subject.clone()));
-    for issuer in &authority::load(ctx)?.issuers {
-        known.push(issuer.parsed()?.tbs_certificate().subject().clone());
+    if let Some(csr) = csr.filter(|csr| csr.subject == chosen || csr.subject == legacy) {
+        return Ok(csr.subject.clone());
     }
-    let existing = known
-        .into_iter()
-        .find(|name| *name == chosen || *name == legacy);
-    Ok(existing.unwrap_or(chosen))
+    let existing = catalog::load(ctx)?.first(ctx, &Term::subject(&legacy)?)?;
+    Ok(if existing.is_some() { legacy } else { chosen })
 }
 
 /// The subject and the extension with alternative names. `csr` supplies a missing common name.
@@ -283,7 +281,8 @@ fn ca_names(
     }
     let mut names = given_names(fields, false)?;
     // A name such as `Issuing_CA` is not meant as a host name.
-    let is_label = host(&common_name, false).is_some() && host(&common_name, true).is_none();
+    let name = without_final_dot(&common_name);
+    let is_label = host(name, false).is_some() && host(name, true).is_none();
     let add_it = !is_label && !fields.boolean("exclude_cn_from_sans").unwrap_or(false);
     let rules = Rules::new(ctx, role);
     rules.common_name(&mut names, &common_name, add_it)?;
@@ -303,7 +302,7 @@ fn choose_key(
 ) -> Result<SigningKey, Refusal> {
     let fields = &call.fields;
     let kind = call.param("type");
-    let (key, id) = match kind {
+    let (key, info) = match kind {
         "existing" | "" => {
             let has_type = fields.text("key_type").is_some_and(|kind| !kind.is_empty());
             if has_type || fields.integer("key_bits").is_some_and(|bits| bits != 0) {
@@ -314,21 +313,21 @@ fn choose_key(
             let what = "is not the id or name of a key (unable to find PKI key for reference)";
             let unknown = || Refusal::field("key_ref", what);
             let reference = fields.text("key_ref").unwrap_or_default();
-            let id = authority.key(reference).ok_or_else(unknown)?.id.clone();
-            (SigningKey::load(ctx, &id)?.ok_or_else(unknown)?, id)
+            let info = authority.key(ctx, reference)?.ok_or_else(unknown)?;
+            (SigningKey::load(ctx, &info.id)?.ok_or_else(unknown)?, info)
         }
         "internal" | "exported" => {
             let (key, exported) = keys::generated(ctx, fields, kind == "exported")?;
             data.extend(exported);
             let name = fields.text("key_name").unwrap_or_default();
-            let (id, _) = authority.add_key(ctx, &key, name)?;
-            (key, id)
+            let (info, _) = authority.add_key(ctx, &key, name)?;
+            (key, info)
         }
         "kms" => {
             let key = SigningKey::named(ctx, fields)?;
             let name = fields.text("key_name").unwrap_or_default();
-            let (id, _) = authority.add_key(ctx, &key, name)?;
-            (key, id)
+            let (info, _) = authority.add_key(ctx, &key, name)?;
+            (key, info)
         }
         _ => {
             return Err(Refusal::field(
@@ -337,9 +336,8 @@ fn choose_key(
             ));
         }
     };
-    let name = authority.key(&id).map(|key| key.name.clone());
-    data.insert("key_id".to_owned(), id.into());
-    data.insert("key_name".to_owned(), name.unwrap_or_default().into());
+    data.insert("key_id".to_owned(), info.id.into());
+    data.insert("key_name".to_owned(), info.name.into());
     Ok(key)
 }
 
@@ -376,7 +374,7 @@ fn generate_root(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let output = Output::of(fields)?;
     let mut warnings = Vec::new();
     let (subject, mut extensions, validity) = root_content(ctx, fields, &role, &mut warnings)?;
-    let mut authority = (*authority::load(ctx)?).clone();
+    let mut authority = (*catalog::load(ctx)?).clone();
     let mut data = Object::new();
     let key = choose_key(ctx, call, &mut authority, &mut data)?;
     let public_key = key.public()?;
@@ -395,19 +393,14 @@ fn generate_root(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let der = signer.certify(ctx, template, &subject)?;
     let is_rotation = call.path.as_str().starts_with("root/rotate/");
     let name = match fields.text("issuer_name").unwrap_or_default() {
-        "" if is_rotation && authority.issuer("next").is_none() => "next",
+        "" if is_rotation && authority.issuer(ctx, "next")?.is_none() => "next",
         name => name,
     };
-    let (id, _) = authority.add_issuer(ctx, &der, name)?;
-    for issuer in authority
-        .issuers
-        .iter_mut()
-        .filter(|issuer| issuer.id == id)
-    {
-        issuer.settings.revocation_signature_algorithm = signer.name();
-    }
-    authority.choose_default(std::slice::from_ref(&id));
-    authority::store(ctx, &authority)?;
+    let (mut issuer, _) = authority.add_issuer(ctx, &der, name)?;
+    issuer.settings.revocation_signature_algorithm = signer.name();
+    authority.put_issuer(ctx, &issuer)?;
+    authority.choose_default(std::slice::from_ref(&issuer));
+    catalog::store(ctx, &mut authority)?;
     let certificate = output.public("CERTIFICATE", &der);
     let parts = data.get("private_key").and_then(|text| text.as_str());
     let whole = match parts.filter(|_| output.format == Format::Bundle) {
@@ -419,10 +412,10 @@ fn generate_root(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     data.insert("issuing_ca".to_owned(), certificate.into());
     data.insert("serial_number".to_owned(), issued.serial.into());
     data.insert("expiration".to_owned(), issued.not_after_s.into());
-    data.insert("issuer_id".to_owned(), id.into());
+    data.insert("issuer_id".to_owned(), issuer.id.as_str().into());
     data.insert("issuer_name".to_owned(), name.into());
     let mut reply = Reply::data(data);
-    reply.warnings = crl::rebuild_all(ctx)?;
+    reply.warnings = crl::rebuild(ctx, &authority, &[issuer])?;
     reply.warnings.extend(warnings);
     Ok(reply)
 }
@@ -455,7 +448,7 @@ fn generate_intermediate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Re
     if !usages.is_empty() {
         extensions.push(extension(true, &KeyUsage(usages))?);
     }
-    let mut authority = (*authority::load(ctx)?).clone();
+    let mut authority = (*catalog::load(ctx)?).clone();
     let mut data = Object::new();
     let key = choose_key(ctx, call, &mut authority, &mut data)?;
     let mut attributes = SetOfVec::new();
@@ -470,7 +463,7 @@ fn generate_intermediate(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Re
         attributes,
     };
     let der = Signer::new(&key, rsa_options(&role))?.sign(ctx, &request)?;
-    authority::store(ctx, &authority)?;
+    catalog::store(ctx, &mut authority)?;
     let mut text = output.public("CERTIFICATE REQUEST", &der);
     if let Some(key) = data.get("private_key").and_then(|text| text.as_str())
         && output.format == Format::Bundle

@@ -3,6 +3,7 @@
 use super::x509::{encoded, public_key};
 use crate::support::managed::{self, MANAGED_KEY_NAME};
 use der::Decode;
+use holdfast_contract::held::{HeldSecret, ListHeld, StolenKind};
 use holdfast_contract::{
     BoxFuture, Context, Fields, Lookup, LookupError, MountName, Refusal, Stored, Work,
 };
@@ -202,3 +203,14 @@ pub(super) fn module_failure(why: Refusal) -> Result<String, Refusal> {
         other => Err(other),
     }
 }
+
+/// Managed keys were not copied.
+pub(super) const HELD: ListHeld = |ctx, scan| {
+    scan.describe(ctx, "key", |id, stored: &StoredKey| {
+        HeldSecret::of(
+            StolenKind::CaKeys,
+            format!("key/{id}"),
+            [stored.key.pkcs8_der()],
+        )
+    })
+};

@@ -3,10 +3,12 @@
 //! A run consists of steps, each a transaction that reads a limited number of records. Its record contains the position,
 //! so that any node can continue it.
 
+use super::acme;
+use super::catalog::{self, DELETED_AT_ONCE};
 use super::certify::{CERTIFICATES, StoredCertificate};
 use super::crl::{self, Revoked};
+use super::import::IMPORTED_SIGNERS;
 use super::x509::not_after_s;
-use super::{acme, authority};
 use crate::support::fields::{duration, flag, inert, joined, shown_with, to_object};
 use crate::support::input::updated;
 use crate::support::storage::Singleton;
@@ -276,13 +278,17 @@ impl Progress {
                 for (serial, found) in page.iter().filter(|(_, found)| is_old(found.not_after_s)) {
                     ctx.txn
                         .delete(&crl::revoked(ctx, &found.signer).with(serial))?;
+                    IMPORTED_SIGNERS.delete(ctx, serial)?;
                     self.revocations += 1;
                 }
                 (page.len(), Phase::Issuers)
             }
             Phase::Issuers if settings.tidy_expired_issuers => {
-                remove_issuers(ctx, settings.issuer_safety_buffer)?;
-                (0, Phase::Accounts)
+                remove_issuers(ctx, settings.issuer_safety_buffer, &mut self.cursor)?;
+                (
+                    if self.cursor.is_empty() { 0 } else { STEP },
+                    Phase::Accounts,
+                )
             }
             Phase::Accounts if settings.tidy_acme => {
                 let keep_s = settings.acme_account_safety_buffer;
@@ -401,24 +407,24 @@ impl AutoTidy {
     }
 }
 
-fn remove_issuers(ctx: &mut Context<'_>, keep_s: u64) -> Result<(), Refusal> {
-    let mut authority = (*authority::load(ctx)?).clone();
+/// Leaves the cursor empty after the last issuer.
+fn remove_issuers(ctx: &mut Context<'_>, keep_s: u64, cursor: &mut Vec<u8>) -> Result<(), Refusal> {
+    let mut authority = (*catalog::load(ctx)?).clone();
     let now_s = ctx.txn.checked_date(ctx.now_ms())?.unix_s();
-    let mut expired = Vec::new();
-    for issuer in &authority.issuers {
-        let end_s = not_after_s(&issuer.parsed()?);
-        if issuer.id != authority.default_issuer && end_s.saturating_add(keep_s) < now_s {
-            expired.push(issuer.id.clone());
+    let mut has_removed = false;
+    for id in authority.next_issuers(ctx, cursor, DELETED_AT_ONCE)? {
+        if let Some(issuer) = authority.issuer_by_id(ctx, &id)?
+            && id != authority.default_issuer
+            && not_after_s(&issuer.parsed()?).saturating_add(keep_s) < now_s
+        {
+            authority.remove_issuer(ctx, &id)?;
+            has_removed = true;
         }
     }
-    if expired.is_empty() {
-        return Ok(());
+    if has_removed {
+        catalog::store(ctx, &mut authority)?;
     }
-    authority
-        .issuers
-        .retain(|issuer| !expired.contains(&issuer.id));
-    authority.connect()?;
-    authority::store(ctx, &authority)
+    Ok(())
 }
 
 fn start(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {

@@ -3,6 +3,7 @@
 use crate::support::storage::Singleton;
 use crate::support::{incomplete, input, password};
 use holdfast_connectors::rabbitmq::Server;
+use holdfast_contract::held::{HeldSecret, ListHeld};
 use holdfast_contract::{
     BoxFuture, Call, Context, Lookup, LookupError, Refusal, Reply, Stored, Work,
 };
@@ -152,3 +153,9 @@ pub(super) fn write_terms(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
     TERMS.store(ctx, &terms)?;
     Ok(Reply::none())
 }
+
+pub(super) const HELD: ListHeld = |ctx, scan| {
+    scan.describe(ctx, "connection", |_, config: &Connection| {
+        HeldSecret::connection("config/connection", [&config.password])
+    })
+};

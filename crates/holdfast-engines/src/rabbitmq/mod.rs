@@ -21,6 +21,7 @@ pub(crate) static RABBITMQ: Kind = Kind::new(
     "Dynamic credentials for RabbitMQ.",
     &[ROUTES],
 )
+.held(&[connection::HELD])
 .topics(&[("connection", RecordTopic::Connections)])
 .leases(&role::LEASES)
 .imports(&[import::IMPORTS]);

@@ -26,7 +26,7 @@ mod steps;
 pub(crate) use consumers::read_by;
 pub(crate) use safeguards::SAFEGUARDS;
 pub(crate) use schedule::{SCHEDULE, Schedule};
-pub(crate) use status::list;
+pub(crate) use status::{held, list};
 pub(crate) use steps::{advance, run_due, store};
 
 use crate::support::storage::Collection;

@@ -117,11 +117,7 @@ impl Schedule {
 
     /// Refuses to store a schedule that some members would misread.
     pub(crate) fn check_format(&self, ctx: &Context<'_>) -> Result<(), Refusal> {
-        if self.cron.starts_with(AS_VAULT)
-            && !ctx.txn.supports(
-                FormatGate::MORE_OBJECT_STORES, /* GATE-20: VAULT_CRON */
-            )?
-        {
+        if self.cron.starts_with(AS_VAULT) && !ctx.txn.supports(FormatGate::VAULT_CRON)? {
             return Err(TxnError::NeedsUpgrade("rotation_schedule").into());
         }
         Ok(())

@@ -1,6 +1,7 @@
 //! The state of all rotated credentials of a mount, for `sys/rotations`.
 
 use super::{Rotating, Rotation, Stage, consumers};
+use holdfast_contract::held::{HeldScan, HeldSecret, StolenKind};
 use holdfast_contract::{Context, Refusal, RotationStatus, ScanGuard};
 
 /// The state of each credential of one kind of record, by name.
@@ -31,6 +32,22 @@ pub(crate) fn list<R: Rotating>(ctx: &mut Context<'_>) -> Result<Vec<RotationSta
         });
     }
     Ok(found)
+}
+
+/// See [`holdfast_contract::held::ListHeld`].
+pub(crate) fn held<R: Rotating>(
+    ctx: &mut Context<'_>,
+    scan: &mut HeldScan,
+) -> Result<Vec<HeldSecret>, Refusal> {
+    scan.describe(ctx, R::RECORDS.folder, |name, record: &R| {
+        let since_ms = valid_since_ms(record.rotation());
+        HeldSecret::since(
+            StolenKind::StaticRoles,
+            format!("{}{name}", R::READ),
+            since_ms,
+        )
+        .rotated_by(format!("{}{name}", R::ROTATE))
+    })
 }
 
 /// Since when clients could read the oldest credential that is still valid.

@@ -5,6 +5,7 @@ use crate::support::fields::{SNAPSHOT, flag, number, refused, secret, text};
 use crate::support::input::{self, pem_error};
 use crate::support::new_key::{generate, key_type};
 use crate::support::storage::Singleton;
+use holdfast_contract::held::{HeldSecret, ListHeld, StolenKind};
 use holdfast_contract::{
     Call, Context, FieldKind, Fields, Guard, Method, Refusal, Reply, Route, Stored,
 };
@@ -195,3 +196,9 @@ pub(super) fn parse_pair(text: &str, given: &str) -> Result<PrivateKey, Refusal>
     }
     Ok(key)
 }
+
+pub(super) const HELD: ListHeld = |ctx, scan| {
+    scan.describe(ctx, "ca", |_, ca: &Authority| {
+        HeldSecret::of(StolenKind::CaKeys, "config/ca", [ca.key.pkcs8_der()])
+    })
+};

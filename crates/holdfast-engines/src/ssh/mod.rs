@@ -31,6 +31,7 @@ pub(crate) static SSH: Kind = Kind::new(
         otp::ROUTES,
     ],
 )
+.held(&[authority::HELD])
 .topics(&[("ca", RecordTopic::Keys), ("otp", RecordTopic::Bookkeeping)])
 .leased_folders(&["otp"])
 .leases(&otp::LEASES)

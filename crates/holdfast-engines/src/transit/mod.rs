@@ -23,6 +23,7 @@ mod cipher;
 mod decimal;
 mod encrypt;
 mod export;
+mod held;
 mod import;
 mod key;
 mod lost;
@@ -46,6 +47,7 @@ pub(crate) static TRANSIT: Kind = Kind::new(
     "Encryption as a service: encrypt, sign and HMAC with keys that stay on the server.",
     &[routes::ROUTES, crate::tools::ROUTES],
 )
+.held(&[held::list])
 .topics(&[
     ("version", RecordTopic::KeyVersions),
     ("rotation", RecordTopic::Bookkeeping),

@@ -9,6 +9,7 @@ use super::kinds::{
 use super::{NAME, copy, names, root, source};
 use holdfast_barrier::{FormatGate, Name, ScanGuard, Stored, TxnError};
 use holdfast_connectors::secret_store::SecretStore;
+use holdfast_contract::held::{self, HeldScan, HeldSecret};
 use holdfast_contract::{
     Call, Field, FieldKind, Method, Object, Refusal, Reply, Route, SysContext, SysMethod, Value,
     mounts,
@@ -463,4 +464,30 @@ fn delete(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         ctx.txn.delete(&name(ctx.namespace, &id))?;
     }
     Ok(reply)
+}
+
+/// The credentials of the next destinations, with paths below `sys/`.
+///
+/// # Errors
+/// When a record cannot be read.
+pub fn held(ctx: &mut SysContext<'_>, scan: &mut HeldScan) -> Result<Vec<HeldSecret>, Refusal> {
+    let page = ctx.txn.read_below::<Destination>(
+        &all(ctx.namespace),
+        &mut scan.cursor,
+        held::PAGE,
+        ScanGuard::PointInTime,
+    )?;
+    if page.len() < held::PAGE {
+        scan.cursor.clear();
+    }
+    let describe = |(name, destination): &(String, Destination)| {
+        let credential = destination
+            .settings
+            .get(kinds::find(&destination.kind)?.credential);
+        Ok(HeldSecret::connection(
+            format!("sync/destinations/{}/{name}", destination.kind),
+            credential,
+        ))
+    };
+    page.iter().map(describe).collect()
 }

@@ -29,7 +29,7 @@ mod refused;
 mod source;
 
 pub use association::ROUTES as ASSOCIATIONS;
-pub use destination::ROUTES as DESTINATIONS;
+pub use destination::{ROUTES as DESTINATIONS, held};
 pub(crate) use source::{is_synced, on_delete};
 
 use association::Association;

@@ -4,6 +4,7 @@ use super::methods::{METHOD_ID, MfaMethod};
 use super::{Settings, root};
 use crate::store::{Entity, Store};
 use holdfast_barrier::{Name, Stored, Txn, TxnError};
+use holdfast_contract::held::{HeldSecret, ListHeld, StolenKind};
 use holdfast_contract::{
     Call, Field, FieldKind, Identity, LockoutSettings, Refusal, Reply, Route, SysContext,
     SysMethod, mounts,
@@ -208,3 +209,15 @@ fn admin_destroy(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal
     ctx.txn.delete(&key)?;
     Ok(Reply::none())
 }
+
+pub(crate) const HELD: ListHeld = |ctx, scan| {
+    scan.describe(ctx, "mfa/key", |path, key: &EnrolledKey| {
+        let (method, entity) = path.split_once('/').unwrap_or_default();
+        HeldSecret::of(
+            StolenKind::MfaKeys,
+            format!("entity/id/{entity}"),
+            [&key.0.secret],
+        )
+        .note(format!("method {method}"))
+    })
+};

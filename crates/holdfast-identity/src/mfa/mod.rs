@@ -22,7 +22,7 @@ pub(crate) use enforcements::ROUTES as ENFORCEMENT_ROUTES;
 pub(crate) use import::IMPORTS;
 pub(crate) use keys::ROUTES as KEY_ROUTES;
 pub use keys::lockout;
-pub(crate) use keys::{move_keys, share_a_method};
+pub(crate) use keys::{HELD, move_keys, share_a_method};
 pub use logins::{PendingLogin, Resumed, resume as resume_login};
 pub(crate) use methods::ROUTES as METHOD_ROUTES;
 

@@ -11,6 +11,7 @@ use crate::store::new_id;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_barrier::{Name, Stored};
+use holdfast_contract::held::{HeldSecret, ListHeld, PAGE_VALUES_MAX, StolenKind};
 use holdfast_contract::{
     Call, Field, FieldKind, Object, Refusal, Reply, Route, SysContext, SysMethod,
 };
@@ -418,3 +419,19 @@ pub(crate) fn public_keys(ctx: &mut SysContext<'_>, names: &[String]) -> Result<
     }
     Ok(json!({ "keys": keys }))
 }
+
+pub(crate) const HELD: ListHeld = |ctx, scan| {
+    let mut found = Vec::new();
+    for (name, key) in
+        scan.records_up_to::<NamedKey>(ctx, "oidc/key", PAGE_VALUES_MAX / (RETIRED_MAX + 2))?
+    {
+        let (path, now_ms) = (format!("oidc/key/{name}"), ctx.now_ms());
+        let signing = HeldSecret::of(StolenKind::OidcKeys, &path, [&key.current.id, &key.next.id]);
+        found.push(signing.ended_by(format!("{path}/rotate"), json!({ "verification_ttl": 0 })));
+        let retired = key.verifying(now_ms).skip(2).map(|version| &version.id);
+        found.push(HeldSecret::of(StolenKind::OidcKeys, path, retired).note(
+            "a retired version still verifies tokens; move its roles to a new key, and delete it",
+        ));
+    }
+    Ok(found)
+};

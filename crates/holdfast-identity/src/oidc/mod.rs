@@ -11,8 +11,8 @@ mod tokens;
 
 pub(crate) use flow::ROUTES as FLOW_ROUTES;
 pub(crate) use import::IMPORTS;
-pub(crate) use keys::ROUTES as KEY_ROUTES;
-pub(crate) use provider::ROUTES as PROVIDER_ROUTES;
+pub(crate) use keys::{HELD as HELD_KEYS, ROUTES as KEY_ROUTES};
+pub(crate) use provider::{HELD as HELD_CLIENTS, ROUTES as PROVIDER_ROUTES};
 pub(crate) use tokens::ROUTES as TOKEN_ROUTES;
 
 use holdfast_contract::{Refusal, SysContext};

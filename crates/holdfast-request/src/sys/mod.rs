@@ -97,6 +97,7 @@ pub(crate) static SYSTEM: Kind = Kind::new(
         holdfast_host::sync::ASSOCIATIONS,
     ],
 )
+.held(&[])
 .jobs(approvals::JOBS)
 .sys_imports(&[imports::IMPORTS, leases::IMPORTS])
 .events(&anomalies::EVENTS);

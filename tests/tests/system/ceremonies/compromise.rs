@@ -10,6 +10,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+const STOLEN_KEYS: &str = "incident theft list --kind cluster-keys";
+
 fn terminal(machine: &Machine, keys: &Keys, ca: &str) -> Terminal {
     Terminal {
         ca: Some(ca.into()),
@@ -209,6 +211,8 @@ async fn impersonate(thief: &mut Machine, client: &Client, home: &Path) {
 }
 
 async fn retire_shares(operator: &Terminal, keys: &Keys) -> String {
+    operator.insist("incident theft open").await;
+    operator.fails(STOLEN_KEYS, "cluster-keys: 4.").await;
     operator
         .insist("operator auto-unseal remove stolen-seal")
         .await;
@@ -263,6 +267,7 @@ async fn rotate(operator: &Terminal, sealed: &Machine, share: &str) {
         assert_eq!(shown["retired_audit_key"], is_retired);
     }
     operator.run("operator auto-unseal add new-seal").await;
+    operator.run(STOLEN_KEYS).await;
     operator.run("operator snapshot save later.snap").await;
     operator.run("ceremony transcript --out genuine").await;
     operator.run("ceremony verify genuine").await;

@@ -8,5 +8,6 @@ mod compromise;
 mod custody;
 mod model;
 mod stolen_credentials;
+mod stolen_state;
 pub(crate) mod terminal;
 mod webhook;

@@ -396,6 +396,14 @@ pub(super) fn remove_parent(ctx: &mut SysContext<'_>, hash: &str) -> Result<(), 
     Ok(ctx.txn.delete(&part_name("parent", hash))?)
 }
 
+/// Whether the cluster has keys of Vault's batch tokens.
+///
+/// # Errors
+/// When the state cannot be read.
+pub fn has_batch_keys(txn: &mut Txn) -> Result<bool, TxnError> {
+    txn.contains(&name(KEYS))
+}
+
 fn read(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
     ctx.require_root_namespace()?;
     let keys = ctx.txn.load::<BatchKeys>(&name(KEYS))?;

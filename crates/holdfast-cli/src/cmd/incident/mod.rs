@@ -5,15 +5,17 @@ mod finish;
 mod plan;
 mod report;
 mod revoke;
+mod theft;
 mod timeline;
 mod verify;
 
 use crate::failure::Failure;
 use crate::input;
-use crate::output::plain_text;
+use crate::output::{plain_text, print_stderr};
+use crate::response::optional;
 use crate::session::Session;
 use clap::{Args, Subcommand};
-use holdfast_client::{CallError, Request, Secret};
+use holdfast_client::{CallError, Request, Response, Secret};
 use holdfast_types::parse_duration;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
@@ -28,9 +30,12 @@ pub(crate) enum Incident {
     Revoke(revoke::Revoke),
     Report(report::Report),
     Verify(verify::Verify),
+    /// Find and replace what a thief of a node, or of a backup and its keys, still has.
+    #[command(subcommand)]
+    Theft(theft::Theft),
     /// Print the public key that verifies incident reports and ceremony transcripts.
     Key,
-    /// List the open incidents of the namespace.
+    /// List the open incidents of the namespace, and name child namespaces that have some.
     List,
     /// Close an incident without completing its remaining steps.
     Close {
@@ -45,6 +50,7 @@ impl Incident {
             Self::Revoke(revoke) => revoke.run(session).await,
             Self::Report(report) => report.run(session).await,
             Self::Verify(verify) => verify.run(session),
+            Self::Theft(theft) => theft.run(session).await,
             Self::Key => {
                 let response = session
                     .call(Request::get("sys/incident/report-key"))
@@ -57,11 +63,24 @@ impl Incident {
             }
             Self::List => {
                 let ids = session.client.list(OPEN).await?;
+                let request = Request::list(OPEN).query("include_child_namespaces", "true");
+                match optional(session.client.call(request).await) {
+                    Ok(all) => {
+                        for id in all
+                            .iter()
+                            .flat_map(Response::keys)
+                            .filter(|id| !ids.contains(id))
+                        {
+                            print_stderr(&format!("A child namespace has the open incident {id}"));
+                        }
+                    }
+                    Err(_) => print_stderr("Child namespaces could not be examined."),
+                }
                 if session.out.is_json() {
                     return session.out.json(&json!(ids));
                 }
                 if ids.is_empty() {
-                    return session.out.line("No incident is open.");
+                    return session.out.line("No incident is open in this namespace.");
                 }
                 session.out.line(&ids.join("\n"))
             }

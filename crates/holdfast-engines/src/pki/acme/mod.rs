@@ -20,7 +20,7 @@ pub(super) use account::tidy_accounts;
 pub(super) use import::IMPORTS;
 pub(super) use order::maintain;
 
-use super::authority::{self, Authority};
+use super::catalog;
 use super::config as mount;
 use super::issue::ISSUER;
 use super::role::Role;
@@ -153,13 +153,7 @@ impl Directory {
             "" => {
                 let is_open = config.allowed_issuers.is_empty()
                     || config.allowed_issuers.iter().any(|name| name == "*");
-                if !is_open
-                    && !allows_issuer(
-                        &*authority::load(ctx)?,
-                        &config.allowed_issuers,
-                        &role.issuer_ref,
-                    )
-                {
+                if !is_open && !allows_issuer(ctx, &config.allowed_issuers, &role.issuer_ref)? {
                     let text =
                         "the issuer of this directory is not among allowed_issuers of config/acme";
                     return Err(Refusal::Invalid(text.to_owned()));
@@ -167,8 +161,7 @@ impl Directory {
                 role.issuer_ref.clone()
             }
             chosen => {
-                let authority = authority::load(ctx)?;
-                if !allows_issuer(&authority, &config.allowed_issuers, chosen) {
+                if !allows_issuer(ctx, &config.allowed_issuers, chosen)? {
                     return Err(Refusal::NotFound);
                 }
                 chosen.to_owned()
@@ -199,12 +192,16 @@ impl Directory {
     }
 }
 
-fn allows_issuer(authority: &Authority, allowed: &[String], chosen: &str) -> bool {
-    let found = authority.issuer(chosen).map(|issuer| issuer.id.as_str());
-    let same = |other: &String| {
-        other == "*" || authority.issuer(other).map(|issuer| issuer.id.as_str()) == found
+fn allows_issuer(ctx: &mut Context<'_>, allowed: &[String], chosen: &str) -> Result<bool, Refusal> {
+    let authority = catalog::load(ctx)?;
+    let Some(issuer) = authority.issuer(ctx, chosen)? else {
+        return Ok(false);
     };
-    found.is_some() && allowed.iter().any(same)
+    Ok(allowed.iter().any(|other| match other.as_str() {
+        "*" => true,
+        "" | "default" => issuer.id == authority.default_issuer,
+        other => other == issuer.id || other == issuer.name,
+    }))
 }
 
 /// A response with a JSON document.

@@ -6,7 +6,8 @@ use super::account::{self, Account};
 use super::jws::{Message, Signer};
 use super::problem::{Failure, Problem};
 use super::{Directory, document, limits, records};
-use crate::pki::authority::{self, Ca, ISSUE, new_id};
+use crate::pki::authority::{Ca, ISSUE, new_id};
+use crate::pki::catalog;
 use crate::pki::certify::{CERTIFICATES, Content, Validity, certify, role_extensions};
 use crate::pki::csr::Csr;
 use crate::pki::issue::check_key;
@@ -430,14 +431,12 @@ pub(super) fn certificate(
     let order = load(ctx, account, id)?;
     let missing = || Problem::new(404, "malformed", "the order has no certificate");
     let stored = CERTIFICATES.load(ctx, &order.serial)?.ok_or_else(missing)?;
-    let authority = authority::load(ctx)?;
+    let authority = catalog::load(ctx)?;
     let parsed = encoded(Certificate::from_der(&stored.der))?;
-    let issuer = crate::pki::revoke::issuer_of(&authority, &stored.der, &parsed)?;
+    let issuer = authority.issuer_of(ctx, &stored.der, &parsed)?;
     let mut text = pem("CERTIFICATE", &stored.der) + "\n";
-    for issuer in issuer
-        .into_iter()
-        .flat_map(|issuer| authority.chain(issuer))
-    {
+    let chain = issuer.map(|issuer| authority.chain(ctx, &issuer));
+    for issuer in chain.transpose()?.unwrap_or_default() {
         text += &(pem("CERTIFICATE", &issuer.certificate) + "\n");
     }
     Ok(Reply::text("application/pem-certificate-chain", text))

@@ -442,6 +442,18 @@ pub(crate) fn authority(txn: &mut Txn) -> Result<Option<ClusterAuthority>, Refus
         .transpose()
 }
 
+/// The certificates of the stored CAs that the members trust.
+pub(crate) fn trusted_authorities(txn: &mut Txn) -> Result<Vec<String>, Refusal> {
+    let rotation = ca_rotation::CaRotation::load(txn)?;
+    let other = rotation.other.as_ref().filter(|_| rotation.is_active());
+    Ok(authority::load(txn)?
+        .as_deref()
+        .into_iter()
+        .chain(other)
+        .map(|ca| ca.cert_pem.clone())
+        .collect())
+}
+
 /// The certificate of the cluster's authority, for `sys/cluster/authority`.
 pub(crate) fn authority_certificate(txn: &mut Txn) -> Result<String, Refusal> {
     let authority = authority::load(txn)?.ok_or_else(authority::missing)?;

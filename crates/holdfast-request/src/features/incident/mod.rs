@@ -8,7 +8,10 @@ mod credential;
 mod open;
 mod reach;
 mod report;
+mod stolen;
+mod theft;
 
+use holdfast_contract::mount_walk::CHILD_NAMESPACES;
 use holdfast_contract::{Field, FieldKind, Guard, Route, SysMethod};
 
 pub(crate) static ROUTES: &[Route] = &[
@@ -29,7 +32,7 @@ pub(crate) static ROUTES: &[Route] = &[
     Route::new(
         "incident/open",
         "Lists the open incidents.",
-        &[],
+        &[CHILD_NAMESPACES],
         &[SysMethod::list(open::list)],
     )
     .guard(Guard::Sudo),
@@ -42,6 +45,13 @@ pub(crate) static ROUTES: &[Route] = &[
             SysMethod::write(open::write),
             SysMethod::delete(open::close),
         ],
+    )
+    .guard(Guard::Sudo),
+    Route::new(
+        "incident/theft",
+        "Tracks the recovery from a theft of the whole state, in all namespaces. A write begins a stage, a read lists what is still stolen, and a deletion ends the tracking.",
+        &[theft::STAGE, theft::KIND],
+        &[SysMethod::read(theft::read), SysMethod::write(theft::begin_stage), SysMethod::delete(theft::close)],
     )
     .guard(Guard::Sudo),
     Route::new(

@@ -22,6 +22,7 @@ mod pem_bundles;
 pub(crate) mod pki;
 mod pki_crl;
 mod pki_fields;
+mod pki_issuers;
 pub(crate) mod pki_vault;
 mod rabbitmq;
 mod rotation;

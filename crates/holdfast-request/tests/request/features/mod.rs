@@ -12,5 +12,6 @@ mod policies;
 mod policy_preview;
 mod quotas;
 mod revocation_targets;
+mod theft;
 mod token_leases;
 mod wrapping;
