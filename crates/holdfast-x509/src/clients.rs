@@ -7,8 +7,11 @@ use rustls::crypto::{WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls13_signatur
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{DigitallySignedStruct, DistinguishedName, RootCertStore, SignatureScheme};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, RootCertStore, SignatureScheme,
+};
 use std::sync::Arc;
+use x509_parser::oid_registry::OID_X509_EXT_POLICY_CONSTRAINTS;
 
 /// The position of the trusted CA to which a valid chain leads, for a certificate that webpki refuses and that is no CA's.
 #[must_use]
@@ -23,6 +26,19 @@ pub fn anchor_of(
     chain
         .verify(purpose, now, webpki::ALL_VERIFICATION_ALGS)
         .ok()
+}
+
+/// Whether a CA has policy constraints. webpki ignores them unless they are critical, so its approval is not enough.
+#[must_use]
+pub fn constrain_policies(intermediates: &[CertificateDer<'_>]) -> bool {
+    let mut parsed = intermediates
+        .iter()
+        .filter_map(|der| x509_parser::parse_x509_certificate(der).ok());
+    parsed.any(|(_, ca)| {
+        ca.extensions()
+            .iter()
+            .any(|it| it.oid == OID_X509_EXT_POLICY_CONSTRAINTS)
+    })
 }
 
 /// Whether the key in a certificate has signed a message.
@@ -87,7 +103,12 @@ impl ClientCertVerifier for ClientVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
         if let Some(web_pki) = &self.required
-            && let Err(error) = web_pki.verify_client_cert(certificate, intermediates, now)
+            && let Err(error) = web_pki
+                .verify_client_cert(certificate, intermediates, now)
+                .and_then(|_| match constrain_policies(intermediates) {
+                    true => Err(CertificateError::UnhandledCriticalExtension.into()),
+                    false => Ok(()),
+                })
         {
             let chain = Chain::parse(certificate, intermediates, &self.configured);
             reconsider(

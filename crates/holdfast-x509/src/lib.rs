@@ -6,7 +6,7 @@ mod name_constraints;
 mod policies;
 
 pub use chain::{Chain, Purpose};
-pub use clients::{ClientVerifier, anchor_of, has_signed};
+pub use clients::{ClientVerifier, anchor_of, constrain_policies, has_signed};
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::WebPkiSupportedAlgorithms;

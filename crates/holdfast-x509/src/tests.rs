@@ -47,7 +47,7 @@ fn make(name: &str, key: &KeyPair, issuer: Option<&Made>, extensions: &[Extensio
     }
     for (last, value) in extensions {
         let mut extension = CustomExtension::from_oid_content(&[2, 5, 29, *last], value.clone());
-        extension.set_criticality(true);
+        extension.set_criticality(!name.ends_with("lax"));
         params.custom_extensions.push(extension);
     }
     let key = KeyPair::from_pem(&key.serialize_pem()).unwrap();
@@ -179,6 +179,17 @@ fn name_constraints_bind_lower_cas_and_cannot_be_evaded() {
     assert!(!passes(&root, &[&leaf, &strict, &forged]));
     let below_leaf = make("other", &key(), Some(&leaf), &[policies(&[1])]);
     assert!(!passes(&root, &[&below_leaf, &leaf, &wide]));
+}
+
+#[test]
+fn policy_constraints_need_not_be_critical() {
+    let root = make("ca0", &key(), None, &[]);
+    let rules = [(36, tlv(0x30, tlv(0x80, [0]))), policies(&[1])];
+    let ca = make("ca-lax", &key(), Some(&root), &rules);
+    for (policy, is_valid) in [(1, true), (2, false)] {
+        let leaf = make("leaf-lax", &key(), Some(&ca), &[policies(&[policy])]);
+        assert_eq!(passes(&root, &[&leaf, &ca]), is_valid);
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@
 
 use super::certificate::Certificate;
 use super::role::Role;
-use holdfast_connectors::tls::{Purpose, anchor_of};
+use holdfast_connectors::tls::{Purpose, anchor_of, constrain_policies};
 use rustls_pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use serde::{Deserialize, Serialize};
 use std::cell::Cell;
@@ -132,7 +132,7 @@ impl Check<'_> {
                 )
                 .map(drop)
         });
-        if verified.is_err() {
+        if verified.is_err() || constrain_policies(others) {
             let mut usable = others.to_vec();
             usable.retain(|der| self.is_authority(der));
             found.set(anchor_of(client, &usable, &roots, Purpose::Client, time));

@@ -4,7 +4,7 @@
 mod client_cas;
 
 pub use client_cas::ClientCas;
-pub use holdfast_x509::{ClientVerifier, Purpose, anchor_of, has_signed};
+pub use holdfast_x509::{ClientVerifier, Purpose, anchor_of, constrain_policies, has_signed};
 
 use holdfast_keys::pem_normalized;
 use holdfast_x509::{Chain, public_key, reconsider, verify_tls12};
