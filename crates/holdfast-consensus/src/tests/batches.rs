@@ -133,11 +133,13 @@ async fn read_waits_for_a_failover_and_then_names_the_cause() {
     let inner = &cluster.node(follower).inner;
     let failover = inner.timing.failover();
     cluster.memory_net().isolate(NodeId(follower));
-    let heal = async {
-        tokio::time::sleep(failover / 2).await;
+    let index = {
+        let mut read = Box::pin(read_index::round(inner, failover * 2));
+        let early = tokio::time::timeout(failover / 2, &mut read).await;
+        assert!(early.is_err(), "it must still wait: {early:?}");
         cluster.memory_net().heal();
+        read.await
     };
-    let (index, ()) = tokio::join!(read_index::round(inner, failover * 2), heal);
     assert!(index.is_ok(), "{index:?}");
     cluster.memory_net().isolate(NodeId(follower));
     // The follower still knows its leader.
