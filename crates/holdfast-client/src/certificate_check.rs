@@ -1,4 +1,4 @@
-//! Finds out whether a PKI mount still stands behind a certificate. It uses only routes that need no policy.
+//! Finds out whether a PKI or SSH mount still stands behind a certificate. It uses only routes that need no policy.
 //!
 //! Invariant: only an answer of the mount is a verdict. A failed request is none.
 
@@ -6,6 +6,8 @@ use crate::client::Client;
 use crate::error::CallError;
 use crate::request::{Consistency, Request};
 use crate::x509::Certificate;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::Value as Json;
 
 /// How Vault and Holdfast say, with status 500, that an issuer does not exist.
@@ -198,5 +200,39 @@ impl CertificateCheck {
             issuer.is_some_and(|issuer| !issuer.is_revoked && self.is_of(&issuer.certificate));
         self.issuer_id = fits.then(|| id.to_owned());
         Ok(fits)
+    }
+}
+
+/// An SSH certificate, and where its mount shows the key of its CA.
+#[derive(Clone)]
+pub(crate) struct SshCheck {
+    route: String,
+    certificate: Vec<u8>,
+}
+
+/// The binary form of a key or certificate in OpenSSH's one-line format.
+fn ssh_blob(line: &str) -> Option<Vec<u8>> {
+    let blob = STANDARD.decode(line.split_whitespace().nth(1)?).ok();
+    blob.filter(|blob| blob.len() >= 32)
+}
+
+impl SshCheck {
+    pub(crate) fn new(path: &str, data: &Json) -> Option<Self> {
+        Some(Self {
+            certificate: ssh_blob(data["signed_key"].as_str()?)?,
+            route: format!("{}/public_key", IssuingPath::parse(path)?.mount),
+        })
+    }
+
+    /// Whether the mount has another CA now. A certificate contains the key of its CA.
+    pub(crate) async fn is_superseded(&self, client: &Client) -> bool {
+        let request = Request::get(&self.route).consistency(Consistency::Linearizable);
+        let text = client
+            .call(request)
+            .await
+            .ok()
+            .and_then(|response| response.text);
+        let ca = text.as_deref().and_then(ssh_blob);
+        ca.is_some_and(|ca| !self.certificate.windows(ca.len()).any(|part| part == ca))
     }
 }

@@ -1,7 +1,7 @@
 //! Renews whatever a response has issued, and notices its revocation. For programs that do not know the routes that they
 //! call, such as the agent.
 
-use crate::certificate_check::{CertificateCheck, IssuingPath, Verdict};
+use crate::certificate_check::{CertificateCheck, IssuingPath, SshCheck, Verdict};
 use crate::client::Client;
 use crate::envelope::{Auth, Response};
 use crate::error::CallError;
@@ -87,7 +87,9 @@ impl Client {
         };
         let certificate = path.and_then(|path| CertificateCheck::new(path, &body["data"], named));
         check.certificate = certificate.map(|check| Arc::new(Mutex::new(check)));
-        let is_issued = lifetime.is_some() || check.certificate.is_some();
+        check.ssh = SshCheck::new(&request.path, &body["data"])
+            .filter(|_| options.check_interval.is_some());
+        let is_issued = lifetime.is_some() || check.certificate.is_some() || check.ssh.is_some();
         Ok((response, is_issued.then(|| keep(lifetime, check, options))))
     }
 

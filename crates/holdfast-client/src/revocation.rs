@@ -2,7 +2,7 @@
 //!
 //! Invariant: an outage, or a lack of permission to ask, is never taken for a revocation.
 
-use crate::certificate_check::{CertificateCheck, Verdict};
+use crate::certificate_check::{CertificateCheck, SshCheck, Verdict};
 use crate::client::Client;
 use crate::expiry::Expiry;
 use crate::lock;
@@ -25,6 +25,7 @@ pub(crate) struct RevocationCheck {
     /// Whether the client's token is what is checked.
     pub(crate) is_token: bool,
     pub(crate) certificate: Option<Arc<Mutex<CertificateCheck>>>,
+    pub(crate) ssh: Option<SshCheck>,
     /// A revocation ends it.
     pub(crate) expiry: Expiry,
 }
@@ -36,6 +37,7 @@ impl RevocationCheck {
             lease_id: None,
             is_token: false,
             certificate: None,
+            ssh: None,
             expiry,
         }
     }
@@ -80,6 +82,11 @@ impl RevocationCheck {
     }
 
     async fn check_certificate(&self) -> Verdict {
+        if let Some(ssh) = &self.ssh
+            && ssh.is_superseded(&self.client).await
+        {
+            return Verdict::Superseded;
+        }
         let Some(shared) = &self.certificate else {
             return Verdict::Valid;
         };

@@ -13,6 +13,7 @@ const LIMIT: Duration = Duration::from_secs(20);
 const RULES: &str = r#"
     path "db/creds/app" { capabilities = ["read"] }
     path "db/static-creds/billing" { capabilities = ["read"] }
+    path "ssh/issue/app" { capabilities = ["update"] }
     path "pki/issue/*" { capabilities = ["update"] }"#;
 
 async fn post(root: &Http, path: &str, body: Json) -> Json {
@@ -184,4 +185,25 @@ async fn templates_replace_certificates_that_the_mount_has_given_up() {
     let _third = start();
     next(&pinned_file, &pinned).await;
     assert_eq!(read_to_string(&web_file).unwrap(), web);
+}
+
+#[tokio::test]
+async fn templates_replace_ssh_certificates_of_a_replaced_ca() {
+    let cluster = cluster_with_role().await;
+    let (root, file) = (cluster.root(1), cluster.dir().join("ssh"));
+    let ca = json!({ "key_type": "ed25519" });
+    let role = json!({ "key_type": "ca", "allow_user_certificates": true, "allowed_users": "*", "default_user": "a", "ttl": "24h" });
+    post(&root, "sys/mounts/ssh", json!({ "type": "ssh" })).await;
+    post(&root, "ssh/config/ca", ca.clone()).await;
+    post(&root, "ssh/roles/app", role).await;
+    let config = template(
+        "ssh",
+        "secret `ssh/issue/app` `key_type=ed25519`",
+        "{{ .Data.signed_key }}",
+    );
+    let _agent = agent(&cluster, "agent", &config);
+    let first = next(&file, "").await;
+    assert!(root.delete("ssh/config/ca").await.status.is_success());
+    post(&root, "ssh/config/ca", ca).await;
+    assert!(next(&file, &first).await.starts_with("ssh-ed25519-cert"));
 }
