@@ -79,6 +79,7 @@ async fn dry_runs_change_nothing() {
         "delete sys/policies/acl/old",
         "kv put secret/app/a v=2",
         "write identity/entity name=leaked",
+        "incident theft open",
     ] {
         assert!(run("holdfast", line).await.status.success(), "{line}");
     }

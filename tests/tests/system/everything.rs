@@ -15,11 +15,12 @@ use serde_json::Value;
 
 /// The ends of places at which an earlier release answered wrongly, each with how the right value
 /// begins. `CHANGELOG.md` lists each.
-const CORRECTED: [(&str, &str); 10] = [
+const CORRECTED: [(&str, &str); 11] = [
     ("identity/oidc/provider/main.data.issuer", "\"http"),
     (".mount_type", "\"\""),
     ("cubbyhole/.local", "true"),
     ("sys/.seal_wrap", "true"),
+    ("sys/namespaces.data.key_info.inner/.path", "\"team/inner/"),
     // The `token_` fields have the values.
     ("auth/token/roles/job.data.period", "0"),
     ("auth/token/roles/job.data.explicit_max_ttl", "0"),
