@@ -127,7 +127,7 @@ impl Revoke {
         let leases = match count {
             Some(0) if !self.prefix => {
                 return format!(
-                    "Nothing was revoked: there is no lease {id}. It may have expired."
+                    "Nothing was revoked: this namespace has no lease {id}. It may have expired."
                 );
             }
             Some(_) if !self.prefix => return format!("Revoked: {id}"),

@@ -240,7 +240,8 @@ impl Revoke {
         };
         let text = match count {
             Some(0) => {
-                "Nothing was revoked: there is no such token. It may have expired.".to_owned()
+                "Nothing was revoked: this namespace has no such token. It may have expired."
+                    .to_owned()
             }
             Some(_) => format!("Revoked {text}."),
             None => format!("Revoked {text}, if there were any."),

@@ -254,6 +254,9 @@ pub(super) fn revoke_force(ctx: &mut SysContext<'_>, call: &Call) -> Result<Repl
         found = removed_places(ctx, prefix)?;
     }
     let mut reply = Reply::none();
+    if found.is_empty() && !only_removed {
+        check_misplaced(ctx, prefix, false)?;
+    }
     if found.is_empty() {
         reply = reply.warn(match only_removed {
             true => "there is no disabled secrets engine with leases at or below this path",
