@@ -38,6 +38,15 @@ pub enum StolenKind {
 }
 
 impl StolenKind {
+    /// Whether another system accepts it, so that deleting it here does not end it.
+    #[must_use]
+    pub const fn outlives_deletion(self) -> bool {
+        matches!(
+            self,
+            Self::Connections | Self::StaticRoles | Self::TotpKeys | Self::Secrets
+        )
+    }
+
     /// The stage whose cut-off applies.
     #[must_use]
     pub const fn stage(self) -> TheftStage {

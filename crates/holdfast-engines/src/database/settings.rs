@@ -554,28 +554,38 @@ fn without_account_password(url: &str) -> String {
     }
 }
 
+/// The password in `user:password@host`, with or without a scheme.
+fn password_in(url: &str) -> Option<&str> {
+    let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
+    Some(rest.rsplit_once('@')?.0.split_once(':')?.1)
+}
+
 pub(super) const HELD: ListHeld = |ctx, scan| {
     let mut found = Vec::new();
     for (name, connection) in scan.records::<Connection>(ctx, "config")? {
         let path = format!("config/{name}");
-        let password = HeldSecret::connection(&path, [&connection.password]);
-        found.push(match (connection.deleted, connection.check_can_rotate()) {
-            (true, _) => password.note("deleted, but it still has leases"),
-            (false, Ok(())) => password.rotated_by(format!("rotate-root/{name}")),
-            (false, Err(_)) => password,
-        });
-        let url = &connection.connection_url;
+        let url = connection.connection_url.as_str();
+        let has_password = !url.contains("{{password}}") && plugin_settings::masked(url) != url;
         let others = [
-            Some(&connection.private_key),
-            Some(url).filter(|url| {
-                !url.contains("{{password}}") && plugin_settings::masked(url) != **url
-            }),
-            Some(&connection.plugin_settings).filter(|_| connection.password.is_empty()),
+            // By itself, so that it shows if another connection has the same.
+            has_password.then(|| password_in(url).unwrap_or(url)),
+            Some(&*connection.private_key),
+            Some(&*connection.plugin_settings).filter(|_| connection.password.is_empty()),
         ];
-        found.push(
-            HeldSecret::connection(path, others.into_iter().flatten())
-                .note("a credential other than `password`"),
-        );
+        let password = HeldSecret::connection(&path, [&connection.password]);
+        let others = HeldSecret::connection(path, others.into_iter().flatten());
+        if connection.deleted {
+            found.extend(
+                [password, others]
+                    .map(|held| held.note("was deleted, which does not end it in its own system")),
+            );
+            continue;
+        }
+        found.push(match connection.check_can_rotate() {
+            Ok(()) => password.rotated_by(format!("rotate-root/{name}")),
+            Err(_) => password,
+        });
+        found.push(others.note("a credential other than `password`"));
     }
     Ok(found)
 };

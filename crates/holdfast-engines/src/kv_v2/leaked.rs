@@ -72,7 +72,7 @@ pub(super) fn replacement(
         .map_or(Replacement::Complete, |_| Replacement::Unknown))
 }
 
-/// The secrets that still have a value from before the cut-off, or whose history cannot show the opposite.
+/// The secrets from before the cut-off. One counts as new only if its history shows that it has no value of that time.
 pub(super) fn held(ctx: &mut Context<'_>, scan: &mut HeldScan) -> Result<Vec<HeldSecret>, Refusal> {
     let mut found = Vec::new();
     for (path, secret) in scan.records::<SecretRecord>(ctx, "meta")? {
@@ -81,14 +81,14 @@ pub(super) fn held(ctx: &mut Context<'_>, scan: &mut HeldScan) -> Result<Vec<Hel
             continue;
         }
         let path = format!("{READ}{path}");
-        let note = match replacement(ctx, &path, scan.cut_off_ms)? {
-            Replacement::Complete => continue,
-            Replacement::Pending => "",
+        let (since_ms, note) = match replacement(ctx, &path, scan.cut_off_ms)? {
+            Replacement::Complete => (u64::MAX, ""),
+            Replacement::Pending => (0, ""),
             Replacement::Unknown | Replacement::Missing => {
-                "cannot be compared with the stolen values"
+                (0, "cannot be compared with the stolen values")
             }
         };
-        found.push(HeldSecret::since(StolenKind::Secrets, path, 0).note(note));
+        found.push(HeldSecret::since(StolenKind::Secrets, path, since_ms).note(note));
     }
     Ok(found)
 }

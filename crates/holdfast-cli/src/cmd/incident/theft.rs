@@ -72,7 +72,7 @@ pub(crate) enum Replaceable {
     TransitKeys,
     /// Rotate them twice. The identity tokens that they signed become invalid.
     OidcKeys,
-    /// Purge those that hold something stolen. Their data is lost.
+    /// Purge those that hold stolen logins or keys, but nothing that other systems accept. Their data is lost.
     DeletedMounts,
 }
 
@@ -268,6 +268,10 @@ async fn preview(
     preview
         .left
         .retain(|kind, _| kinds.iter().any(|wanted| wanted.kind() == *kind));
+    // A purge cannot be undone, so the preview names them all.
+    if let Some(left) = preview.left.get_mut(&StolenKind::DeletedMounts) {
+        *left = left_of(session, StolenKind::DeletedMounts).await?;
+    }
     if !session.out.is_json() {
         for wanted in kinds {
             let left = preview
@@ -281,12 +285,17 @@ async fn preview(
                 name(wanted.kind()),
                 wanted.effect()
             ))?;
+            let rows = if *wanted == Replaceable::DeletedMounts {
+                count
+            } else {
+                ROWS_MAX
+            };
             show_items(
                 session,
                 left.items
                     .iter()
                     .filter(|item| item.remedy.is_some())
-                    .take(ROWS_MAX),
+                    .take(rows),
                 count,
             )?;
         }
@@ -302,11 +311,16 @@ async fn replace(
     dry_run: bool,
     yes: bool,
 ) -> Result<(), Failure> {
-    let preview = preview(session, kinds, dry_run).await?;
+    let mut preview = preview(session, kinds, dry_run).await?;
     if dry_run {
         return Ok(());
     }
     input::confirm("Proceed?", yes)?;
+    let purged = preview
+        .left
+        .remove(&StolenKind::DeletedMounts)
+        .unwrap_or_default()
+        .items;
     let mut begun = preview
         .cut_offs
         .into_keys()
@@ -314,14 +328,20 @@ async fn replace(
         .unwrap_or(TheftStage::Logins);
     let (mut results, mut failed) = (BTreeMap::new(), BTreeMap::new());
     for kind in kinds.iter().map(|wanted| wanted.kind()) {
-        advance(session, &mut begun, kind.stage()).await?;
-        let (before, left) = replace_kind(session, kind, &mut failed).await?;
+        if let Err(failure) = advance(session, &mut begun, kind.stage()).await {
+            failed.insert(name(kind), failure.first_line());
+            break;
+        }
+        let (before, left) = replace_kind(session, kind, &purged, &mut failed).await?;
         let done = before.saturating_sub(left.count);
-        session.out.done(&format!(
-            "{}: {done} done, {} left.",
-            name(kind),
-            left.count
-        ))?;
+        session.out.done(&match left.manual {
+            0 => format!("{}: {done} done, {} left.", name(kind), left.count),
+            manual => format!(
+                "{}: {done} done, {} left, of which you must replace {manual} yourself.",
+                name(kind),
+                left.count
+            ),
+        })?;
         results.insert(kind, json!({ "done": done, "left": left.count }));
         if kind == StolenKind::Tokens && left.count == 0 {
             advance(session, &mut begun, TheftStage::Secrets).await?;
@@ -354,6 +374,7 @@ async fn replace(
 async fn replace_kind(
     session: &Session,
     kind: StolenKind,
+    previewed: &[StolenItem],
     failed: &mut BTreeMap<String, String>,
 ) -> Result<(usize, StolenItems), Failure> {
     let mut left = left_of(session, kind).await?;
@@ -368,7 +389,11 @@ async fn replace_kind(
         let items = left
             .items
             .iter()
-            .filter(|item| !errors.contains_key(&id(item)));
+            .filter(|item| !errors.contains_key(&id(item)))
+            .filter(|item| {
+                kind != StolenKind::DeletedMounts
+                    || previewed.iter().any(|shown| id(shown) == id(item))
+            });
         let work: Vec<_> = items
             .filter_map(|item| Some((item, item.remedy.as_ref()?)))
             .collect();

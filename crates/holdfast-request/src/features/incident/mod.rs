@@ -10,6 +10,7 @@ mod reach;
 mod report;
 mod stolen;
 mod theft;
+mod theft_list;
 
 use holdfast_contract::mount_walk::CHILD_NAMESPACES;
 use holdfast_contract::{Field, FieldKind, Guard, Route, SysMethod};
@@ -51,7 +52,7 @@ pub(crate) static ROUTES: &[Route] = &[
         "incident/theft",
         "Tracks the recovery from a theft of the whole state, in all namespaces. A write begins a stage, a read lists what is still stolen, and a deletion ends the tracking.",
         &[theft::STAGE, theft::KIND],
-        &[SysMethod::read(theft::read), SysMethod::write(theft::begin_stage), SysMethod::delete(theft::close)],
+        &[SysMethod::read(theft_list::read), SysMethod::write(theft::begin_stage), SysMethod::delete(theft::close)],
     )
     .guard(Guard::Sudo),
     Route::new(

@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 /// Number of pages of tokens or of a mount's secrets after which a transaction ends.
 const PAGES_AT_ONCE: usize = 200;
 /// Number of secrets after which a transaction reads no further page.
-const SECRETS_AT_ONCE: usize = 1_000;
+const SECRETS_AT_ONCE: usize = 800;
 
 /// A secret with paths from the root namespace.
 #[derive(Clone)]
@@ -26,6 +26,8 @@ pub(super) struct Visited {
     pub(super) secret: HeldSecret,
     /// If it is in a deleted mount: the request that purges that, and the mount's path.
     pub(super) deleted: Option<(Remedy, String)>,
+    /// Its mount's ID and its path there, which a move does not change. Empty unless it outlives its deletion.
+    pub(super) place: String,
 }
 
 /// Which of the three sources a walk reads.
@@ -88,6 +90,7 @@ impl StolenWalk {
             let own = |secret| Visited {
                 secret,
                 deleted: None,
+                place: String::new(),
             };
             if !std::mem::replace(&mut self.has_begun, true) && self.sources.mounts.is_some() {
                 return Ok((cluster_keys(ctx.txn)?.into_iter().map(own).collect(), false));
@@ -217,6 +220,10 @@ impl MountPosition {
             };
             let above = format!("{}{}", ctx.namespace_path, mount.path);
             for mut secret in page {
+                let place = match secret.kind.outlives_deletion() {
+                    true => format!("{} {:?} {}", mount.id, secret.kind, secret.path),
+                    false => String::new(),
+                };
                 secret.path.insert_str(0, &above);
                 let is_lease = secret.kind == StolenKind::Leases;
                 if let Some(remedy) = secret.remedy.as_mut().filter(|_| !is_lease) {
@@ -225,6 +232,7 @@ impl MountPosition {
                 self.found.push(Visited {
                     secret,
                     deleted: deleted.clone().filter(|_| !is_lease),
+                    place,
                 });
             }
             if self.scan.cursor.is_empty() && self.scan.inner.is_empty() {

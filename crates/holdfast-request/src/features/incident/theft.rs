@@ -1,40 +1,28 @@
 //! `sys/incident/theft`: tracks what still predates a theft of the whole state.
 //!
 //! ```text
-//! theft               Theft   the cut-offs
-//! stolen/<hash>       empty   a value that existed at the cut-off of its stage
+//! theft                 Theft   the cut-offs
+//! stolen/<hash>         empty   a value that existed at the cut-off of its stage
+//! stolen/<hash>/<hash>  text   the kind and the path of a secret that would outlive its deletion
 //! ```
 //! Most credentials do not record their age. So a stage marks their values, and a mark follows its value through a move,
 //! an undelete or the copy of a mount. The client replaces what is listed, on the usual routes.
 
 use super::stolen::{Sources, StolenWalk, Visited};
 use holdfast_barrier::{FormatGate, Name, ScanGuard, Stored, Txn, TxnError};
-use holdfast_contract::held::{HeldSecret, HeldSince, StolenKind};
+use holdfast_contract::held::{HeldSecret, HeldSince};
 use holdfast_contract::{Call, Field, FieldKind, Refusal, Reply, SysContext};
-use holdfast_types::{Class, NamespaceId, rfc3339};
-use holdfast_wire::theft::{StolenItem, TheftStage, TheftStatus};
+use holdfast_types::{Class, NamespaceId};
+use holdfast_wire::theft::TheftStage;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// Maximum number of stolen secrets of each kind that an overview names. Its counts include the others.
-const OVERVIEW_ITEMS_MAX: usize = 100;
-/// Maximum number of stolen secrets that the list of one kind names.
-const KIND_ITEMS_MAX: usize = 10_000;
 /// Number of marks that one transaction deletes.
 const DELETED_AT_ONCE: usize = 1_000;
-
-const NOT_EXAMINED: [&str; 5] = [
-    "your own token",
-    "the credentials of snapshot schedules, webhooks and plugins, and ACME's external account keys",
-    "a cluster CA whose key the cluster does not have, and the files of the nodes",
-    "KV secrets that were deleted, or copied to another path, after the cut-off",
-    "logins, roles and policies that the thief has added or changed",
-];
 
 pub(super) const STAGE: Field = Field::new(
     "stage",
@@ -51,11 +39,11 @@ pub(super) const KIND: Field = Field::new(
 .public();
 
 #[derive(Clone, Serialize, Deserialize)]
-struct Theft {
+pub(super) struct Theft {
     /// Keeps the marks from being tested against guesses.
-    salt: [u8; 32],
+    pub(super) salt: [u8; 32],
     /// The cut-off of each stage that has begun, in cluster time.
-    cut_offs_ms: Vec<u64>,
+    pub(super) cut_offs_ms: Vec<u64>,
 }
 
 impl Stored for Theft {
@@ -67,19 +55,19 @@ fn name(record: &str) -> Name {
 }
 
 impl Theft {
-    fn load(ctx: &mut SysContext<'_>) -> Result<Option<Arc<Self>>, Refusal> {
+    pub(super) fn load(ctx: &mut SysContext<'_>) -> Result<Option<Arc<Self>>, Refusal> {
         ctx.require_root_namespace()?;
         Ok(ctx.txn.load(&name("theft"))?)
     }
 
-    fn cut_off_ms(&self, stage: TheftStage) -> u64 {
+    pub(super) fn cut_off_ms(&self, stage: TheftStage) -> u64 {
         self.cut_offs_ms
             .get(stage as usize)
             .copied()
             .unwrap_or(u64::MAX)
     }
 
-    fn mark(&self, stage: TheftStage, value: &[u8]) -> Name {
+    pub(super) fn mark(&self, stage: TheftStage, value: &[u8]) -> Name {
         let hash = Sha256::new()
             .chain_update(self.salt)
             .chain_update([stage as u8])
@@ -88,7 +76,12 @@ impl Theft {
         name("stolen").with(hex::encode(hash))
     }
 
-    fn is_stolen(&self, txn: &mut Txn, secret: &HeldSecret) -> Result<bool, TxnError> {
+    /// The folder of the secrets that would outlive their deletion.
+    pub(super) fn places(&self) -> Name {
+        self.mark(TheftStage::Tokens, b"places")
+    }
+
+    pub(super) fn is_stolen(&self, txn: &mut Txn, secret: &HeldSecret) -> Result<bool, TxnError> {
         let stage = secret.kind.stage();
         let values = match &secret.since {
             HeldSince::Time(time_ms) => return Ok(*time_ms <= self.cut_off_ms(stage)),
@@ -103,7 +96,44 @@ impl Theft {
     }
 }
 
-fn parsed<T: DeserializeOwned>(call: &Call, field: &str) -> Result<Option<T>, Refusal> {
+/// The name of a secret's record in [`Theft::places`].
+pub(super) fn place_id(place: &str) -> u128 {
+    Sha256::digest(place)
+        .iter()
+        .take(16)
+        .fold(0, |id, byte| id << 8 | u128::from(*byte))
+}
+
+/// Skips what is there already, so that a request that has run out of time gets further when it is repeated.
+fn mark_all(
+    txn: &mut Txn,
+    theft: &Theft,
+    stage: TheftStage,
+    found: &[Visited],
+) -> Result<(), TxnError> {
+    let mut put = |name: Name, text: String| match txn.peek(&name)? {
+        Some(_) => Ok(()),
+        None => txn.put(&name, Zeroizing::new(text.into_bytes())),
+    };
+    for Visited { secret, place, .. } in found {
+        if let HeldSince::Values(values) = &secret.since
+            && secret.kind.stage() == stage
+        {
+            for value in values {
+                put(theft.mark(stage, value), String::new())?;
+            }
+        }
+        if !place.is_empty() && secret.weight() > 0 {
+            put(
+                theft.places().with(place_id(place).to_string()),
+                json!([secret.kind, secret.path]).to_string(),
+            )?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn parsed<T: DeserializeOwned>(call: &Call, field: &str) -> Result<Option<T>, Refusal> {
     let parse = |text: &str| {
         serde_json::from_value(text.into())
             .map_err(|_| Refusal::field(field, "has an unknown value"))
@@ -144,7 +174,7 @@ pub(super) fn begin_stage(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply
     let mut walk = match ctx.progress::<([u8; 32], StolenWalk)>() {
         Some((salt, walk)) if salt == theft.salt => walk,
         _ => {
-            let mounts = (stage != TheftStage::Tokens).then_some(0);
+            let mounts = (stage != TheftStage::Tokens).then_some(u64::MAX);
             StolenWalk::new(
                 ctx.txn,
                 Sources {
@@ -159,14 +189,7 @@ pub(super) fn begin_stage(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply
         return Ok(Reply::again_with((theft.salt, walk)));
     }
     let (found, is_last) = walk.step(ctx)?;
-    for Visited { secret, .. } in found.iter().filter(|one| one.secret.kind.stage() == stage) {
-        if let HeldSince::Values(values) = &secret.since {
-            for value in values {
-                ctx.txn
-                    .put(&theft.mark(stage, value), Zeroizing::default())?;
-            }
-        }
-    }
+    mark_all(ctx.txn, &theft, stage, &found)?;
     if !is_last {
         return Ok(Reply::again_with((theft.salt, walk)));
     }
@@ -194,159 +217,4 @@ pub(super) fn close(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal
     } else {
         Reply::none()
     })
-}
-
-/// What the earlier parts of a list have found.
-#[derive(Clone)]
-struct Listing {
-    theft: Arc<Theft>,
-    walk: StolenWalk,
-    counts: BTreeMap<StolenKind, (usize, usize)>,
-    /// With the mark of a connection's credential.
-    items: Vec<Arc<(StolenKind, StolenItem, Option<Name>)>>,
-    deleted: BTreeSet<String>,
-}
-
-pub(super) fn read(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
-    let only: Option<StolenKind> = parsed(call, "kind")?;
-    let theft = Theft::load(ctx)?.filter(|theft| !theft.cut_offs_ms.is_empty());
-    let theft = theft.ok_or_else(|| {
-        Refusal::Invalid("no theft is being tracked; run `holdfast incident theft open`".to_owned())
-    })?;
-    let earlier = ctx.progress::<Listing>();
-    let mut listing = match earlier
-        .filter(|it| (it.theft.salt, &it.theft.cut_offs_ms) == (theft.salt, &theft.cut_offs_ms))
-    {
-        Some(listing) => listing,
-        None => {
-            let wants = |kind| only.is_none_or(|only| only == kind);
-            let sources = Sources {
-                tokens: wants(StolenKind::Tokens).then(|| theft.cut_off_ms(TheftStage::Tokens)),
-                leases: wants(StolenKind::Leases),
-                mounts: only
-                    .is_none_or(|only| only.stage() != TheftStage::Tokens)
-                    .then(|| theft.cut_off_ms(TheftStage::Secrets)),
-            };
-            let walk = StolenWalk::new(ctx.txn, sources)?;
-            Listing {
-                theft,
-                walk,
-                counts: BTreeMap::new(),
-                items: Vec::new(),
-                deleted: BTreeSet::new(),
-            }
-        }
-    };
-    let (found, is_last) = listing.walk.step(ctx)?;
-    for one in found {
-        if listing.theft.is_stolen(ctx.txn, &one.secret)? {
-            listing.add(ctx, one, only);
-        }
-    }
-    Ok(if is_last {
-        Reply::json(json!(listing.status(ctx.txn)))
-    } else {
-        Reply::again_with(listing)
-    })
-}
-
-impl Listing {
-    fn add(
-        &mut self,
-        ctx: &SysContext<'_>,
-        Visited { secret, deleted }: Visited,
-        only: Option<StolenKind>,
-    ) {
-        let mark = match &secret.since {
-            HeldSince::Values(values) if secret.kind == StolenKind::Connections => values
-                .first()
-                .map(|value| self.theft.mark(TheftStage::Secrets, value)),
-            _ => None,
-        };
-        let (kind, item) = match deleted {
-            None => (
-                secret.kind,
-                StolenItem {
-                    path: secret.path,
-                    note: secret.note,
-                    remedy: secret.remedy,
-                },
-            ),
-            Some((purge, _)) if !self.deleted.insert(purge.fields.to_string()) => return,
-            Some((purge, path)) => (
-                StolenKind::DeletedMounts,
-                StolenItem {
-                    path,
-                    note: String::new(),
-                    remedy: Some(purge),
-                },
-            ),
-        };
-        if only.is_some_and(|only| only != kind) {
-            return;
-        }
-        let (count, manual) = self.counts.entry(kind).or_default();
-        *count += 1;
-        *manual += usize::from(item.remedy.is_none());
-        let limit = only.map_or(OVERVIEW_ITEMS_MAX, |_| KIND_ITEMS_MAX);
-        // Those without a remedy have room of their own, or they could hide all others.
-        let same = if item.remedy.is_none() {
-            *manual
-        } else {
-            *count - *manual
-        };
-        if same <= limit && !(ctx.denies)(&item.path) {
-            self.items.push(Arc::new((
-                kind,
-                item,
-                mark.filter(|_| kind == StolenKind::Connections),
-            )));
-        }
-    }
-
-    fn status(&self, txn: &Txn) -> TheftStatus {
-        let stages = [TheftStage::Logins, TheftStage::Tokens, TheftStage::Secrets].into_iter();
-        let unknown = self
-            .walk
-            .unknown_kinds()
-            .iter()
-            .map(|kind| format!("mounts of the type {kind}"));
-        let mut status = TheftStatus {
-            cut_offs: stages
-                .zip(
-                    self.theft
-                        .cut_offs_ms
-                        .iter()
-                        .map(|at_ms| rfc3339(txn.date(*at_ms))),
-                )
-                .collect(),
-            left: BTreeMap::new(),
-            not_examined: NOT_EXAMINED
-                .map(str::to_owned)
-                .into_iter()
-                .chain(unknown)
-                .collect(),
-        };
-        for (kind, counts) in &self.counts {
-            let left = status.left.entry(*kind).or_default();
-            (left.count, left.manual) = *counts;
-        }
-        for (kind, item, mark) in self.items.iter().map(|one| &**one) {
-            let (left, mut item) = (status.left.entry(*kind).or_default(), item.clone());
-            // Its rotation would lock the other one out.
-            if mark.is_some()
-                && self.items.iter().filter(|other| other.2 == *mark).count() > 1
-                && item.remedy.take().is_some()
-            {
-                "another connection has the same credential".clone_into(&mut item.note);
-                left.manual += 1;
-            }
-            left.items.push(item);
-        }
-        status
-            .left
-            .values_mut()
-            .for_each(|left| left.items.sort_by(|one, other| one.path.cmp(&other.path)));
-        status
-    }
 }

@@ -304,6 +304,8 @@ async fn connections_that_share_a_credential_are_not_rotated() {
         });
         cluster.post(&format!("pg/config/{name}"), connection).await;
     }
+    let in_url = json!({ "connection_url": "postgresql://admin:canary-shared@127.0.0.1:1/postgres", "password": "", "verify_connection": false });
+    cluster.post("pg/config/b", in_url).await;
     begin_all(&cluster).await;
     let left = status(&cluster)
         .await
@@ -337,4 +339,48 @@ async fn more_values_than_a_transaction_holds_are_marked_and_forgotten() {
     assert!(cluster.records() > before + 6000);
     expect_ok(cluster.delete(ROUTE).await);
     assert!(cluster.records() < before + 10);
+}
+
+#[tokio::test]
+async fn deleting_a_secret_that_other_systems_accept_does_not_clear_it() {
+    let cluster = cluster_with_accounts("theft and deletion").await;
+    cluster.mount("v2", "2").await;
+    let (stolen, rabbit) = (
+        json!({ "data": { "password": "stolen" } }),
+        json!({ "type": "rabbitmq" }),
+    );
+    let connection = json!({ "connection_uri": "http://127.0.0.1:1", "username": "a", "password": "b", "verify_connection": false });
+    write_all(
+        &cluster,
+        &[
+            ("v2/data/again", stolen.clone()),
+            ("v2/data/early", stolen.clone()),
+            ("sys/mounts/mq", rabbit),
+            ("mq/config/connection", connection),
+        ],
+    )
+    .await;
+    expect_ok(cluster.delete("sys/mounts/mq").await);
+    begin(&cluster, "logins").await;
+    expect_ok(cluster.delete("v2/metadata/early").await);
+    begin_all(&cluster).await;
+    expect_ok(cluster.delete("v2/metadata/again").await);
+    cluster.post("v2/data/again", stolen).await;
+    cluster
+        .post("sys/remount", json!({ "from": "kv", "to": "moved" }))
+        .await;
+    assert_eq!(
+        paths(&cluster, Kind::Secrets).await,
+        ["moved/clock", "v2/data/again", "v2/data/early"]
+    );
+    assert_eq!(status(&cluster).await.left[&Kind::DeletedMounts].manual, 1);
+    assert_eq!(
+        paths(&cluster, Kind::Connections).await,
+        ["mq/config/connection"]
+    );
+    expect_ok(cluster.delete("sys/deleted-mounts/mq").await);
+    assert_eq!(
+        paths(&cluster, Kind::Connections).await,
+        ["mq/config/connection"]
+    );
 }
