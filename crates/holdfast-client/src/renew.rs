@@ -67,7 +67,7 @@ impl Renewal {
         self.expiry.time_left()
     }
 
-    /// Stops the renewals, and counts it as expired. For a lease whose token has ended.
+    /// Stops the renewals, and counts it as expired. For a lease whose token was revoked or has expired.
     pub fn abandon(&self) {
         self.task.abort();
         self.expiry.end_now();

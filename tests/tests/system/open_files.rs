@@ -21,7 +21,7 @@ async fn hopeless_limit_is_refused() {
     assert_eq!(cluster.node(1).wait_for_exit().await, Some(1));
     let log = fs::read_to_string(&cluster.nodes[0].log).unwrap();
     assert!(log.contains("the open file limit is 128"), "{log}");
-    // The node raises a soft limit by itself.
+    // At startup, the node raises its soft limit to the hard limit.
     for (flag, is_valid) in [("-n", false), ("-Sn", true)] {
         let checked = Command::new("sh")
             .args([

@@ -567,7 +567,7 @@ pub(super) const HELD: ListHeld = |ctx, scan| {
         let url = connection.connection_url.as_str();
         let has_password = !url.contains("{{password}}") && plugin_settings::masked(url) != url;
         let others = [
-            // By itself, so that it shows if another connection has the same.
+            // Only the password, so that a connection that shares it is recognized.
             has_password.then(|| password_in(url).unwrap_or(url)),
             Some(&*connection.private_key),
             Some(&*connection.plugin_settings).filter(|_| connection.password.is_empty()),

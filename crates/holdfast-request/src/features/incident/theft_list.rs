@@ -19,7 +19,7 @@ const KIND_ITEMS_MAX: usize = 10_000;
 const COMPARED_AT_ONCE: usize = 2_000;
 
 const NOT_EXAMINED: [&str; 5] = [
-    "your own token",
+    "your own token, and whether a new password equals the stolen one",
     "the credentials of snapshot schedules, webhooks and plugins, and ACME's external account keys",
     "a cluster CA whose key the cluster does not have, and the files of the nodes",
     "secrets that were deleted before the tracking began, copies of stolen KV secrets at new paths, and accounts whose leases were deleted by force",
