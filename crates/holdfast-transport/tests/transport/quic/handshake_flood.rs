@@ -18,6 +18,8 @@ use std::time::Duration;
 
 /// More than the server allows at once, however it counts.
 const CLIENTS: usize = 140;
+/// So few that the buffer of the server's socket does not overflow.
+const UNANSWERED_MAX: usize = 20;
 
 /// A socket that receives only Retry packets. Its client proves its address and then never finishes the handshake.
 #[derive(Debug)]
@@ -103,15 +105,19 @@ async fn member_connects_during_handshake_flood() {
     introduce(&server, NodeId(2), member.local_address());
 
     let config = client_config(&authority, None, "holdfast-peer/1");
-    let mut flood = Vec::new();
-    while flood.len() < CLIENTS {
-        // A few at a time, so that the socket's buffer does not overflow.
-        flood.extend((0..20).map(|_| StalledClient::start(&config, server.local_address())));
-        eventually("the server has answered every client", || {
-            flood.iter().all(|c| c.answered.load(Ordering::SeqCst))
-        })
-        .await;
-    }
+    let mut flood: Vec<StalledClient> = Vec::new();
+    // Some clients are never answered: a Retry has only 24 random bits in its connection ID, and if a stalled handshake
+    // has the same ID, it gets the client's packets. So further clients start until enough were answered.
+    eventually("the server has answered enough clients", || {
+        let is_answered = |client: &&StalledClient| client.answered.load(Ordering::SeqCst);
+        let answered = flood.iter().filter(is_answered).count();
+        let started = CLIENTS.min(answered) + UNANSWERED_MAX;
+        flood.resize_with(started, || {
+            StalledClient::start(&config, server.local_address())
+        });
+        answered >= CLIENTS
+    })
+    .await;
 
     introduce(&member, NodeId(1), server.local_address());
     ping(&member, 1).await;
