@@ -4,6 +4,7 @@ pub use crate::token::create_user_root;
 pub use crate::token::imported::batch::{close_batch_keys, has_batch_keys};
 pub use crate::token::imported::no_state;
 pub use crate::token::imported::service::{is_imported, was_revoked};
+pub use crate::token::stranded_cubbyholes::{delete_stranded_cubbyhole, next_cubbyholes};
 
 use crate::token::imported::spelling;
 use crate::token::{

@@ -3,6 +3,7 @@
 use super::token_roles::Role;
 use super::{own_token, response};
 use crate::policy::{self, PolicyName};
+use crate::token::stranded_cubbyholes::delete_former_cubbyholes;
 use crate::token::{
     Bounds, ChildPolicies, Expiry, Lifetime, LifetimeRequest, NewToken, PREFIX, State, Valid,
     child_policies, create,
@@ -337,7 +338,10 @@ fn check_privileges(
     }
 }
 
-fn given_id(ctx: &SysContext<'_>, fields: &Fields) -> Result<Option<Zeroizing<String>>, Refusal> {
+fn given_id(
+    ctx: &mut SysContext<'_>,
+    fields: &Fields,
+) -> Result<Option<Zeroizing<String>>, Refusal> {
     let Some(id) = fields.text("id").filter(|id| !id.is_empty()) else {
         return Ok(None);
     };
@@ -351,6 +355,7 @@ fn given_id(ctx: &SysContext<'_>, fields: &Fields) -> Result<Option<Zeroizing<St
         let text = format!("must not begin with \"{PREFIX}\"");
         return Err(Refusal::field("id", &text));
     }
+    delete_former_cubbyholes(ctx.txn, id)?;
     Ok(Some(Zeroizing::new(id.to_owned())))
 }
 

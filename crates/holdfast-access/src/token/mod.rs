@@ -24,6 +24,7 @@ mod record;
 mod renew;
 mod restored;
 mod revoke;
+pub(crate) mod stranded_cubbyholes;
 mod text;
 
 pub use authenticate::authenticate;

@@ -9,7 +9,7 @@
 //! has to wait, such as the leases of a system that does not answer, delays nothing else. Work that
 //! `base::outbound` or `base::migration` holds back waits in the same way.
 
-use super::{failures, retained, stranded_leases, sync};
+use super::{failures, retained, stranded, sync};
 use crate::background::jobs;
 use crate::background::removal;
 use crate::base::Base;
@@ -123,7 +123,7 @@ pub(crate) async fn run_leader(base: &Base, leads: impl Fn() -> bool + Send + Sy
                 &leads
             )),
             failures::supervise(base, "sync", || sync::run_sync(base, &leads)),
-            failures::supervise(base, "sweep", || stranded_leases::run_sweeps(base, &leads)),
+            failures::supervise(base, "sweep", || stranded::run_sweeps(base, &leads)),
             failures::supervise(base, "restore", || restored::run_repairs(base, &leads)),
             failures::supervise(base, "hourly", || run_hourly(base, &leads))
         );

@@ -6,5 +6,5 @@ pub(crate) mod leader;
 pub(crate) mod read_times;
 pub(crate) mod removal;
 pub(crate) mod retained;
-mod stranded_leases;
+mod stranded;
 mod sync;

@@ -1,7 +1,7 @@
 //! Tests of namespaces.
 
 use crate::doubles::external::with_system;
-use crate::features::leases::{MINUTE_MS, accounts, hours_pass};
+use crate::features::leases::{MINUTE_MS, accounts, hours_pass, lead_until};
 use crate::fixture::*;
 use holdfast_contract::{Refusal, Reply};
 use serde_json::json;
@@ -540,4 +540,67 @@ async fn differences_of_namespaces_are_named() {
     };
     expect_text(mounts(root).await, "VAULT_NAMESPACE");
     assert!(matches!(mounts(&token).await, Err(Refusal::Denied)));
+}
+
+async fn token_with_id(cluster: &TestCluster, id: &str) -> Result<Reply, Refusal> {
+    cluster
+        .write("auth/token/create", json!({ "id": id }))
+        .await
+}
+
+#[tokio::test]
+async fn new_token_with_a_former_id_inherits_no_cubbyhole() {
+    let cluster = TestCluster::open().await;
+    create(&cluster, "", "team").await;
+    create(&cluster, "team", "dev").await;
+    let paths = ["cubbyhole/a", "team/cubbyhole/a", "team/dev/cubbyhole/a/b"];
+    expect_ok(token_with_id(&cluster, "again").await);
+    for path in paths {
+        cluster
+            .node
+            .post("again", path, json!({ "at": path }))
+            .await;
+    }
+    expect_text(token_with_id(&cluster, "again").await, "duplicate ID");
+    for path in paths {
+        assert_eq!(cluster.node.data("again", path).await["at"], path);
+    }
+    let revoke = || cluster.post("auth/token/revoke", json!({ "token": "again" }));
+    revoke().await;
+    expect_ok(token_with_id(&cluster, "again").await);
+    for path in paths {
+        expect_not_found(cluster.node.read("again", path).await);
+    }
+
+    for number in 0..=holdfast_types::limits::REVOKED_SECRETS_AT_ONCE_MAX {
+        let path = format!("team/cubbyhole/{number}");
+        cluster.node.post("again", &path, json!({ "v": 1 })).await;
+    }
+    revoke().await;
+    expect_text(token_with_id(&cluster, "again").await, "being deleted");
+}
+
+#[tokio::test]
+async fn leader_sweeps_only_the_cubbyholes_of_deleted_tokens() {
+    let cluster = TestCluster::open().await;
+    create(&cluster, "", "team").await;
+    cluster.post("team/cubbyhole/kept", json!({ "v": 1 })).await;
+    expect_ok(token_with_id(&cluster, "gone").await);
+    for number in 0..120 {
+        let path = format!("team/cubbyhole/{number}");
+        cluster.node.post("gone", &path, json!({ "v": 1 })).await;
+    }
+    cluster
+        .post("auth/token/revoke", json!({ "token": "gone" }))
+        .await;
+    let owners = || {
+        let mut txn = cluster.node.0.barrier().begin_local().unwrap();
+        let team = holdfast_contract::namespaces::at(&mut txn, "team").unwrap();
+        holdfast_access::tokens::next_cubbyholes(&mut txn, team.unwrap().id, &mut Vec::new(), 200)
+            .unwrap()
+            .len()
+    };
+    assert_eq!(owners(), 2);
+    lead_until(&cluster, || owners() < 2).await;
+    assert_eq!(cluster.data("team/cubbyhole/kept").await["v"], 1);
 }

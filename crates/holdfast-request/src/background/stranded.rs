@@ -1,16 +1,16 @@
-//! Revokes leases that have outlived their token. Version 0.2.0 could leave such leases, also during a rolling upgrade,
-//! and a restore can bring them back. So each leader looks for them when it begins, and then hourly.
+//! Ends what has outlived its token: leases, and cubbyholes in child namespaces. Version 0.2.0 could leave such leases, also
+//! during a rolling upgrade, and a restore can bring them back. So each leader looks for both when it begins, and then hourly.
 
 use crate::base::{Base, migration};
 use holdfast_access::tokens;
 use holdfast_barrier::{ScanGuard, Txn, TxnError};
-use holdfast_contract::{Refusal, mounts};
+use holdfast_contract::{Refusal, mounts, namespaces};
 use holdfast_lease::leases;
 use holdfast_types::NamespaceId;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// Number of leases that one transaction examines or revokes.
+/// Number of leases or cubbyhole records that one transaction examines or ends.
 const AT_ONCE: usize = 50;
 /// Pause after each transaction, so that requests have priority.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -21,22 +21,63 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
 /// Sweeps while `leads` returns true. Never returns.
 pub(super) async fn run_sweeps(base: &Base, leads: &(impl Fn() -> bool + Sync)) {
-    let mut swept: Option<Instant> = None;
+    let is_due = |swept: Option<Instant>| swept.is_none_or(|at| at.elapsed() >= SWEEP_INTERVAL);
+    let (mut leases_swept, mut cubbyholes_swept) = (None, None);
     loop {
         sleep(CHECK_INTERVAL).await;
         if !leads() {
-            swept = None;
-        } else if swept.is_none_or(|at| at.elapsed() >= SWEEP_INTERVAL) {
-            match sweep(base).await {
-                Ok(is_complete) => swept = is_complete.then(Instant::now),
+            (leases_swept, cubbyholes_swept) = (None, None);
+            continue;
+        }
+        if is_due(leases_swept) {
+            match sweep_leases(base).await {
+                Ok(is_complete) => leases_swept = is_complete.then(Instant::now),
                 Err(error) => tracing::warn!(%error, "sweep of leases failed, will retry"),
+            }
+        }
+        if is_due(cubbyholes_swept) {
+            match sweep_cubbyholes(base).await {
+                Ok(()) => cubbyholes_swept = Some(Instant::now()),
+                Err(error) => tracing::warn!(%error, "sweep of cubbyholes failed, will retry"),
             }
         }
     }
 }
 
+async fn sweep_cubbyholes(base: &Base) -> Result<(), Refusal> {
+    let all = namespaces::all_below(&mut base.begin_local()?, NamespaceId::ROOT)?;
+    for namespace in all {
+        let mut cursor = Vec::new();
+        loop {
+            let owners =
+                tokens::next_cubbyholes(&mut base.begin_local()?, namespace, &mut cursor, AT_ONCE)?;
+            sleep(PAUSE).await;
+            if owners.is_empty() {
+                break;
+            }
+            for owner in owners {
+                if tokens::was_deleted(&mut base.begin_local()?, &owner)? {
+                    while delete_some(base, namespace, &owner).await? == AT_ONCE {}
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Deletes records of a cubbyhole if linearizable state confirms that its token was deleted. Returns their number.
+async fn delete_some(base: &Base, namespace: NamespaceId, owner: &str) -> Result<usize, Refusal> {
+    let mut count = 0;
+    base.until_committed(NamespaceId::ROOT, mounts::SYSTEM, |txn, _| {
+        count = tokens::delete_stranded_cubbyhole(txn, namespace, owner, AT_ONCE)?;
+        Ok(())
+    })
+    .await?;
+    Ok(count)
+}
+
 /// Returns false if the sweep has to wait.
-async fn sweep(base: &Base) -> Result<bool, Refusal> {
+async fn sweep_leases(base: &Base) -> Result<bool, Refusal> {
     let mut cursor = Vec::new();
     loop {
         let mut txn = base.begin_local()?;
