@@ -14,8 +14,9 @@ pub fn refuse_in_child_namespace(
     has_target: impl Fn(&mut Txn, &Namespace) -> Result<bool, TxnError>,
 ) -> Result<(), Refusal> {
     let caller = ctx.caller.ok_or(Refusal::Denied)?;
-    ctx.unverified(|ctx| {
-        for id in namespaces::all_below(ctx.txn, ctx.namespace)? {
+    for id in namespaces::all_below(ctx.txn, ctx.namespace)? {
+        // For each namespace, because the reads of all would exceed the limit of a transaction.
+        ctx.unverified(|ctx| {
             if let Some(child) = namespaces::by_id(ctx.txn, id)?
                 && has_target(ctx.txn, &child)?
                 && acl_of_caller(ctx.txn, caller, &child.path)?.grants_below("")
@@ -25,7 +26,8 @@ pub fn refuse_in_child_namespace(
                     child.path
                 )));
             }
-        }
-        Ok(())
-    })
+            Ok(())
+        })?;
+    }
+    Ok(())
 }

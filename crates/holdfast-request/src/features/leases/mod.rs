@@ -37,6 +37,8 @@ use holdfast_sanitize::shell_word;
 use holdfast_types::{CanonPath, MountId, NamespaceId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// Delay in milliseconds before the secret of a pending lease is removed a second time.
 const REPEAT_MS: u64 = 60 * 60 * 1000;
@@ -48,6 +50,8 @@ const RETRY_MS_MAX: u64 = 60 * 60 * 1000;
 /// irrevocable, and an operator must handle it. Leases of removed mounts are retried without limit,
 /// because the list of irrevocable leases does not show them.
 const ATTEMPTS_MAX: u32 = 20;
+/// Time that a request spends on failing revocations before it leaves the others to the leader.
+const FAILURES_TIME_MAX: Duration = Duration::from_secs(2);
 /// The error for a request whose token is still valid, but whose pending lease is not.
 const INTERRUPTED: &str =
     "the lease was revoked, or its role or mount changed, while the secret was created; try again";
@@ -191,8 +195,9 @@ fn try_create(
     Ok(())
 }
 
-/// Removes the secrets of revoked leases. After an error, the leader removes the remaining ones: if another system does
-/// not answer, the client should not wait for each of them.
+/// Removes the secrets of revoked leases, and returns the first error. Roles can have different connections, so an error
+/// skips only the leases of its role. If another system does not answer, the client should not wait for each role. The
+/// leader removes what was skipped.
 pub(crate) async fn revoke_now(
     base: &Base,
     client: &Client,
@@ -200,15 +205,32 @@ pub(crate) async fn revoke_now(
     ended: Vec<(MountId, String)>,
     warnings: &mut BTreeSet<String>,
 ) -> Result<(), Refusal> {
+    let (mut first, mut failed_roles, mut waited) = (None, BTreeSet::new(), Duration::ZERO);
     for (mount, path) in ended {
+        let role = (
+            mount,
+            path.rsplit_once('/').map(|(role, _)| role.to_owned()),
+        );
+        if failed_roles.contains(&role) {
+            continue;
+        }
+        let started = Instant::now();
         match revoke_lease(base, client, namespace, &LeaseId { mount, path }).await {
             Err(Refusal::Upstream(why)) => {
-                return Err(not_removed(base, namespace, mount, &why).await);
+                first.get_or_insert((mount, why));
+                failed_roles.insert(role);
+                waited += started.elapsed();
             }
             done => warnings.extend(done?),
         }
+        if waited > FAILURES_TIME_MAX {
+            break;
+        }
     }
-    Ok(())
+    match first {
+        Some((mount, why)) => Err(not_removed(base, namespace, mount, &why).await),
+        None => Ok(()),
+    }
 }
 
 /// Revokes the lease with an ID as clients know it, and removes its secret.

@@ -53,7 +53,7 @@ fn places(ctx: &mut SysContext<'_>, prefix: &str) -> Result<Vec<(MountId, String
     Ok(found.map(|(mount, path)| (mount.id, path)).collect())
 }
 
-/// Like [`places`], for removed mounts that still have leases.
+/// Like [`places`], for removed mounts.
 fn removed_places(
     ctx: &mut SysContext<'_>,
     prefix: &str,
@@ -70,13 +70,16 @@ fn removed_places(
     Ok(found)
 }
 
-/// Fails if the leases that a prefix is meant for have another prefix now, or are in a child namespace. If it has leases
-/// of its own, returns a warning instead.
-fn check_misplaced(
-    ctx: &mut SysContext<'_>,
-    prefix: &str,
-    has_mount: bool,
-) -> Result<Option<String>, Refusal> {
+/// Fails if the leases that a prefix is meant for have another prefix now, or are in a child namespace. If it has a mount
+/// of its own, or a removed one with leases, returns a warning instead. Only the first part of a request checks.
+fn check_misplaced(ctx: &mut SysContext<'_>, prefix: &str) -> Result<Option<String>, Refusal> {
+    if ctx.lookups.progress.is_some() {
+        return Ok(None);
+    }
+    let mut has_mount = !places(ctx, prefix)?.is_empty();
+    for (mount, _) in removed_places(ctx, prefix)? {
+        has_mount |= leases::exist(ctx.txn, ctx.namespace, mount, ScanGuard::PointInTime)?;
+    }
     let (directory, path) = (format!("{prefix}/"), ids::parse(prefix)?);
     let overlaps = |mount: &str| {
         !mount.is_empty() && (mount.starts_with(&directory) || directory.starts_with(mount))
@@ -152,10 +155,7 @@ pub(super) fn revoke_prefix(ctx: &mut SysContext<'_>, call: &Call) -> Result<Rep
     let prefix = given_prefix(call)?;
     let mut found = places(ctx, prefix)?;
     found.extend(removed_places(ctx, prefix)?);
-    let warning = match ctx.lookups.progress {
-        None => check_misplaced(ctx, prefix, !found.is_empty())?,
-        Some(_) => None,
-    };
+    let warning = check_misplaced(ctx, prefix)?;
     let (mut reply, count) = match tokens::is_of_tokens(prefix) {
         true => tokens::revoke_below(ctx, prefix)?,
         false if found.is_empty() => (Reply::none().warn(NO_MOUNT), 0),
@@ -253,10 +253,11 @@ pub(super) fn revoke_force(ctx: &mut SysContext<'_>, call: &Call) -> Result<Repl
     if found.is_empty() {
         found = removed_places(ctx, prefix)?;
     }
-    let mut reply = Reply::none();
-    if found.is_empty() && !only_removed {
-        check_misplaced(ctx, prefix, false)?;
-    }
+    let warning = match only_removed {
+        true => None,
+        false => check_misplaced(ctx, prefix)?,
+    };
+    let mut reply = Reply::again_with(());
     if found.is_empty() {
         reply = reply.warn(match only_removed {
             true => "there is no disabled secrets engine with leases at or below this path",
@@ -268,5 +269,7 @@ pub(super) fn revoke_force(ctx: &mut SysContext<'_>, call: &Call) -> Result<Repl
         leases::delete(ctx.txn, ctx.namespace, lease)?;
     }
     reply.again = !found.is_empty();
-    Ok(counted(call, reply, found.len()))
+    reply = counted(call, reply, found.len());
+    reply.warnings.extend(warning);
+    Ok(reply)
 }

@@ -35,7 +35,7 @@ pub(crate) fn with_system<T>(name: &str, act: impl FnOnce(&mut System) -> T) -> 
     act(systems.entry(name.to_owned()).or_default())
 }
 
-/// The engine. The mount option `system` contains the name of the system.
+/// The engine. The mount option `system` contains the name of the system. Accounts of roles named `unreachable…` cannot be removed.
 pub(crate) static ACCOUNTS: Kind = Kind::new(
     "accounts",
     Class::Secret,
@@ -130,5 +130,8 @@ fn renew(ctx: &mut Context<'_>, lease: &Lease, _: u64) -> Result<(), Refusal> {
 
 fn revoke(ctx: &mut Context<'_>, lease: &Lease) -> Result<(), Refusal> {
     let Account { name } = lease.data()?;
+    if lease.path.starts_with("creds/unreachable") {
+        return Err(Refusal::Upstream("connection refused".to_owned()));
+    }
     ctx.lookup(&Change::Remove(system(ctx), name)).map(drop)
 }

@@ -194,3 +194,47 @@ async fn disabling_says_if_leases_are_left_to_the_leader() {
         assert_eq!((reply.warnings.len(), accounts("many")), (warnings, left));
     }
 }
+
+#[tokio::test]
+async fn failing_role_does_not_delay_the_revocations_of_others() {
+    let cluster = cluster_with_accounts("two connections").await;
+    for number in 0..12 {
+        for role in ["unreachable", "working"] {
+            expect_ok(
+                cluster
+                    .read(&format!("db/creds/{role}-{}", number % 6))
+                    .await,
+            );
+        }
+    }
+    expect_text(cluster.delete("sys/mounts/db").await, "(12 left)");
+    assert_eq!(accounts("two connections"), 12);
+}
+
+#[tokio::test]
+async fn deleted_mount_without_leases_does_not_hide_a_move() {
+    let cluster = cluster_with_accounts("retained").await;
+    expect_ok(cluster.delete("sys/mounts/db").await);
+    mount_accounts(&cluster, "db", "retained").await;
+    lease(&cluster, "db").await;
+    remount(&cluster, "db", "new").await;
+    for route in ["revoke-prefix", "revoke-force"] {
+        let revoked = cluster
+            .write(&format!("sys/leases/{route}/db"), json!({}))
+            .await;
+        expect_text(revoked, "has moved to new/");
+    }
+}
+
+#[tokio::test]
+async fn unknown_target_is_searched_in_more_namespaces_than_one_read_set_holds() {
+    let cluster = TestCluster::open().await;
+    for number in 0..250 {
+        cluster
+            .post(&format!("sys/namespaces/n{number}"), json!({}))
+            .await;
+    }
+    // The search for its mount reads a record for each segment.
+    let id = json!({ "lease_id": "a/".repeat(24) + "b" });
+    assert_eq!(count(&cluster, "sys/leases/revoke", id).await, 0);
+}
