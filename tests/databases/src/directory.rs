@@ -69,6 +69,7 @@ impl Directory {
              suffix dc=example\n\
              directory {dir}\n\
              access to attrs=userPassword by dn.exact=cn=manager,dc=example write by anonymous auth by * none\n\
+             access to dn.subtree=ou=public,dc=example by dn.exact=cn=manager,dc=example write by * read\n\
              access to * by dn.exact=cn=manager,dc=example write by dn.exact=cn=search,dc=example read by self read by * none\n"
         );
         std::fs::write(files.path().join("slapd.conf"), configuration).unwrap();

@@ -61,7 +61,8 @@ impl Ask {
     async fn answer(&self) -> Result<Found, Error> {
         let config = &*self.config;
         let mut directory = Connection::open(&config.server()).await?;
-        let searches = self.config.has_account() || config.discoverdn || self.password.is_none();
+        let login_searches = config.has_account() || config.discoverdn;
+        let searches = login_searches || self.password.is_none();
         let mut entry = None;
         if searches {
             self.become_account(&mut directory).await?;
@@ -97,7 +98,8 @@ impl Ask {
             names.insert(0, name.clone());
         }
         let mut own = vec![self.username.clone()];
-        if accepted && searches && names.len() > 1 {
+        // A renewal must find the groups that its login has found.
+        if accepted && login_searches && names.len() > 1 {
             own.extend(self.other_login_names(&mut directory, &dn, &names).await?);
         }
         let mut groups = Vec::new();

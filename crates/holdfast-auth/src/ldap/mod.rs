@@ -128,22 +128,20 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     config.update(ctx, &call.fields)?;
     ctx.txn.store(&ctx.root().with("config"), &config)?;
     let searches = config.has_account() || config.discoverdn || !config.upndomain.is_empty();
-    let mut reply = Reply::none();
-    if config.has_own_user_filter() && !searches {
-        let text = "userfilter does not restrict logins without binddn and bindpass, discoverdn or upndomain";
-        reply = reply.warn(text);
-    }
     for (field, filter) in [
         ("userfilter", config.user_filter("x")),
         ("groupfilter", config.group_filter("x", "x")),
     ] {
+        // A warning in the response would change the status 204, which clients check. The error of a login says it again.
         if filter.is_some_and(|filter| !is_valid_filter(&filter)) {
-            reply.warnings.push(format!(
-                "{field} is not a valid LDAP filter (RFC 4515), so logins that search with it fail"
-            ));
+            tracing::warn!(mount = %ctx.mount.id, field, "invalid LDAP filter, logins that use it will fail");
         }
     }
-    Ok(reply)
+    if config.has_own_user_filter() && !searches {
+        let text = "userfilter does not restrict logins without binddn and bindpass, discoverdn or upndomain";
+        return Ok(Reply::none().warn(text));
+    }
+    Ok(Reply::none())
 }
 
 /// Imports a record.

@@ -53,7 +53,9 @@ pub enum Error {
     #[error("no answer from the directory")]
     NoAnswer,
     /// The filter of a search is invalid.
-    #[error("invalid search filter for the directory")]
+    #[error(
+        "invalid search filter for the directory; correct userfilter or groupfilter (RFC 4515)"
+    )]
     Filter,
     /// The directory reported an error.
     #[error("the directory answered with error {0}{meaning}", meaning = meaning(*.0))]

@@ -406,7 +406,8 @@ async fn groups_are_found_by_the_directorys_spelling() {
     let broken = cluster
         .post("auth/ldap/config", json!({ "groupfilter": "(cn=a" }))
         .await;
-    assert!(broken.warnings[0].starts_with("groupfilter is not a valid"));
+    assert!(broken.warnings.is_empty());
+    crate::fixture::expect_text(login(&cluster, "J.Doe", "correct").await, "groupfilter");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -474,4 +475,58 @@ async fn entry_with_several_names_is_one_user() {
 
     let alice = add_entity(&cluster, "alice").await;
     assert_ne!(auth("thief").await.entity_id, alice);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn token_of_an_entry_with_several_names_is_renewed_without_a_search_account() {
+    let Some(directory) = Directory::start() else {
+        return;
+    };
+    let person: [(&str, &[&str]); 4] = [
+        ("objectClass", &["inetOrgPerson"]),
+        ("cn", &["first", "second"]),
+        ("sn", &["s"]),
+        ("userPassword", &["correct"]),
+    ];
+    // Anybody can search below this entry.
+    let public = "ou=public,dc=example";
+    add_entry(
+        &directory,
+        public,
+        &[
+            ("objectClass", &["organizationalUnit"]),
+            ("ou", &["public"]),
+        ],
+    )
+    .await;
+    add_entry(&directory, &format!("cn=first,{public}"), &person).await;
+    let group: [(&str, &[&str]); 4] = [
+        ("objectClass", &["groupOfNames"]),
+        ("cn", &["a"]),
+        ("member", &["cn=none"]),
+        ("description", &["second"]),
+    ];
+    add_entry(&directory, &format!("cn=a,{public}"), &group).await;
+    let mut settings = searching(&directory);
+    for (field, value) in [
+        ("binddn", ""),
+        ("bindpass", ""),
+        ("userattr", "cn"),
+        ("userdn", public),
+        ("groupdn", public),
+        ("groupfilter", "(description={{.Username}})"),
+    ] {
+        settings[field] = json!(value);
+    }
+    let cluster = open(settings).await;
+    cluster
+        .post("auth/ldap/groups/a", json!({ "policies": "a" }))
+        .await;
+    let auth = expect_ok(login(&cluster, "first", "correct").await)
+        .auth
+        .unwrap();
+    cluster
+        .other
+        .post(&auth.client_token, "auth/token/renew-self", json!({}))
+        .await;
 }
