@@ -5,6 +5,7 @@
 use crate::client::Client;
 use crate::error::CallError;
 use crate::request::{Consistency, Request};
+use crate::token::Token;
 use crate::x509::Certificate;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -59,10 +60,11 @@ impl IssuingPath {
         Self::parse(&request.path).filter(|_| !signs || body["csr"].is_string())
     }
 
-    /// The issuer to which the path refers now, if that can be read.
+    /// The issuer to which the path refers now, if that can be read. A revoked one issues nothing, but another
+    /// one with its name and key can.
     pub(crate) async fn named_issuer(&self, client: &Client) -> Option<Certificate> {
-        let issuer = self.issuer(client, &self.reference).await;
-        Some(issuer.ok()??.certificate)
+        let issuer = self.issuer(client, &self.reference).await.ok()??;
+        (!issuer.is_revoked).then_some(issuer.certificate)
     }
 
     async fn issuer(&self, client: &Client, reference: &str) -> Result<Option<Issuer>, CallError> {
@@ -85,7 +87,12 @@ impl IssuingPath {
 
 async fn data(client: &Client, request: Request) -> Result<Json, CallError> {
     let request = request.repeatable().consistency(Consistency::Linearizable);
-    let body = client.call(request).await?.body.unwrap_or_default();
+    // A failed request would spend a use. Without a token, a child namespace hides why it failed.
+    let anonymous = client
+        .has_limited_token()
+        .then(|| client.with_token(Token::new("")));
+    let response = anonymous.as_ref().unwrap_or(client).call(request).await?;
+    let body = response.body.unwrap_or_default();
     Ok(body["data"].clone())
 }
 
@@ -110,6 +117,8 @@ pub(crate) struct CertificateCheck {
 impl CertificateCheck {
     /// `named`: the issuer to which the path referred before the request.
     pub(crate) fn new(path: IssuingPath, data: &Json, named: Option<Certificate>) -> Option<Self> {
+        // An SSH mount has `issue` and serial numbers too.
+        data["certificate"].as_str()?;
         let parsed = |name: &str| data[name].as_str().and_then(Certificate::from_pem);
         let certificate = parsed("certificate");
         let serial = certificate.as_ref().map(|own| own.serial.as_str());

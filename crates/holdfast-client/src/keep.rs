@@ -76,12 +76,15 @@ impl Client {
                 (Some(lifetime), check)
             }
             _ => {
-                let lifetime = Lifetime::of(decode(body).unwrap_or_default(), asked);
+                let lifetime =
+                    Lifetime::of(decode(body).unwrap_or_default(), asked).issued_at(&request.path);
                 let lifetime = lifetime.lease_id.is_some().then_some(lifetime);
                 let expiry = lifetime.as_ref().map(|own| own.expiry.clone());
                 let mut check = RevocationCheck::new(client, expiry.unwrap_or_default());
-                let id = lifetime.as_ref().and_then(|own| own.lease_id.clone());
-                check.lease_id = id.filter(|_| !self.has_limited_token());
+                if let Some(own) = lifetime.as_ref().filter(|_| !self.has_limited_token()) {
+                    check.lease_id.clone_from(&own.lease_id);
+                    check.lease_namespace.clone_from(&own.lease_namespace);
+                }
                 (lifetime, check)
             }
         };

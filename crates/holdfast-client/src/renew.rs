@@ -152,6 +152,8 @@ impl Client {
 pub(crate) struct Lifetime {
     /// `None` for the client's token, and for secrets without a lease.
     pub(crate) lease_id: Option<String>,
+    /// The namespaces with which the path of the lease's request began, with a trailing slash. Its ID lacks them.
+    pub(crate) lease_namespace: String,
     pub(crate) expiry: Expiry,
     granted: Moment,
     /// Zero if it does not expire.
@@ -167,6 +169,7 @@ impl Lifetime {
         expiry.set(granted, ttl);
         Self {
             lease_id: None,
+            lease_namespace: String::new(),
             expiry,
             granted,
             ttl: ttl.min(TTL_MAX),
@@ -194,6 +197,19 @@ impl Lifetime {
             renewable: has_id && lease.renewable,
             ..Self::fixed(granted, ttl, Expiry::default())
         }
+    }
+
+    /// Notes the path of the request that has issued the lease. An ID is that path from the mount on, and a random segment.
+    pub(crate) fn issued_at(mut self, path: &str) -> Self {
+        let id = self.lease_id.as_deref().unwrap_or_default();
+        let segments: Vec<&str> = path.trim_matches('/').split('/').collect();
+        let count = segments.len().saturating_sub(id.matches('/').count());
+        if let Some((namespaces, [mount, ..])) = segments.split_at_checked(count)
+            && id.split('/').next() == Some(mount)
+        {
+            self.lease_namespace = namespaces.iter().flat_map(|name| [name, "/"]).collect();
+        }
+        self
     }
 
     /// Renews until it is time for a replacement.
@@ -226,7 +242,10 @@ impl Lifetime {
     async fn renew(&mut self, client: &Client) -> Result<(), SdkError> {
         let (request, part) = match &self.lease_id {
             Some(id) => (
-                Request::post("sys/leases/renew", json!({ "lease_id": id })),
+                Request::post(
+                    &format!("{}sys/leases/renew", self.lease_namespace),
+                    json!({ "lease_id": id }),
+                ),
                 "/lease_duration",
             ),
             None => (

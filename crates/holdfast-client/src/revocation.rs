@@ -22,6 +22,8 @@ const TTL_MARGIN: Duration = Duration::from_secs(2);
 pub(crate) struct RevocationCheck {
     pub(crate) client: Client,
     pub(crate) lease_id: Option<String>,
+    /// See [`crate::renew::Lifetime::lease_namespace`].
+    pub(crate) lease_namespace: String,
     /// Whether the client's token is what is checked.
     pub(crate) is_token: bool,
     pub(crate) certificate: Option<Arc<Mutex<CertificateCheck>>>,
@@ -35,6 +37,7 @@ impl RevocationCheck {
         Self {
             client,
             lease_id: None,
+            lease_namespace: String::new(),
             is_token: false,
             certificate: None,
             ssh: None,
@@ -66,7 +69,10 @@ impl RevocationCheck {
 
     async fn has_ended(&self) -> bool {
         let request = match &self.lease_id {
-            Some(id) => Request::post("sys/leases/lookup", json!({ "lease_id": id })),
+            Some(id) => Request::post(
+                &format!("{}sys/leases/lookup", self.lease_namespace),
+                json!({ "lease_id": id }),
+            ),
             None if self.is_token => Request::get("auth/token/lookup-self"),
             None => return false,
         };

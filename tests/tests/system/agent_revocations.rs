@@ -207,3 +207,90 @@ async fn templates_replace_ssh_certificates_of_a_replaced_ca() {
     post(&root, "ssh/config/ca", ca).await;
     assert!(next(&file, &first).await.starts_with("ssh-ed25519-cert"));
 }
+
+async fn audit_log(cluster: &Cluster) -> std::path::PathBuf {
+    let device = json!({ "type": "file", "options": { "file_path": "audit.log" } });
+    post(&cluster.root(1), "sys/audit/file", device).await;
+    cluster.nodes[0].data.join("audit/audit.log")
+}
+
+/// Waits until the agent has made this many requests to paths with this end, and returns those of all paths.
+async fn audited_requests(log: &Path, end: &str, count: usize) -> Vec<String> {
+    until(&format!("{count} requests to {end}"), LIMIT * 2, || async {
+        let text = read_to_string(log).unwrap_or_default();
+        let records = text
+            .lines()
+            .filter_map(|line| serde_json::from_str::<Json>(line).ok());
+        let paths: Vec<String> = records
+            .filter(|record| record["type"] == "request")
+            .filter_map(|record| Some(record["request"]["path"].as_str()?.to_owned()))
+            .collect();
+        let found = paths.iter().filter(|path| path.ends_with(end)).count();
+        (found >= count).then_some(paths).ok_or(found)
+    })
+    .await
+}
+
+#[tokio::test]
+async fn template_keeps_a_lease_of_a_namespace_in_its_path_and_of_a_revoked_issuers_twin() {
+    let cluster = cluster_with_role().await;
+    let (root, dir) = (cluster.root(1), cluster.dir());
+    let rules = r#"path "team/pki/issue/*" { capabilities = ["update"] }
+        path "team/sys/leases/lookup" { capabilities = ["update"] }"#;
+    post(&root, "sys/policies/acl/app", json!({ "policy": rules })).await;
+    post(&root, "sys/namespaces/team", json!({})).await;
+    post(&root, "team/sys/mounts/pki", json!({ "type": "pki" })).await;
+    let first = json!({ "common_name": "CA", "issuer_name": "a", "key_name": "k", "key_type": "ec", "ttl": "720h" });
+    post(&root, "team/pki/root/generate/internal", first).await;
+    let twin = json!({ "common_name": "CA", "issuer_name": "b", "key_ref": "k", "ttl": "720h" });
+    post(&root, "team/pki/issuers/generate/root/existing", twin).await;
+    post(&root, "team/pki/issuer/a/revoke", json!({})).await;
+    let role = json!({ "allow_any_name": true, "key_type": "ec", "ttl": "24h", "issuer_ref": "b", "generate_lease": true });
+    post(&root, "team/pki/roles/web", role).await;
+    let log = audit_log(&cluster).await;
+
+    let source = "secret `team/pki/issue/web` `common_name=a.test`";
+    let _agent = agent(
+        &cluster,
+        "agent",
+        &template("web", source, "{{ .Data.certificate }}"),
+    );
+    let web = next(&dir.join("web"), "").await;
+    let paths = audited_requests(&log, "sys/leases/lookup", 2).await;
+    assert_eq!(
+        paths.iter().filter(|path| *path == "pki/issue/web").count(),
+        1
+    );
+    post(&root, "team/sys/leases/revoke-prefix/pki", json!({})).await;
+    next(&dir.join("web"), &web).await;
+}
+
+#[tokio::test]
+async fn checks_of_certificates_spend_no_uses_of_the_token() {
+    let cluster = cluster_with_role().await;
+    let (root, dir) = (cluster.root(1), cluster.dir());
+    let rules = r#"path "team/pki/issue/*" { capabilities = ["update"] }"#;
+    post(&root, "sys/policies/acl/app", json!({ "policy": rules })).await;
+    post(
+        &root,
+        "auth/approle/role/app",
+        json!({ "token_num_uses": 50 }),
+    )
+    .await;
+    post(&root, "sys/namespaces/team", json!({})).await;
+    post(&root, "team/sys/mounts/pki", json!({ "type": "pki" })).await;
+    let ca = json!({ "common_name": "CA", "key_type": "ec", "ttl": "720h" });
+    post(&root, "team/pki/root/generate/internal", ca).await;
+    let role = json!({ "allow_any_name": true, "key_type": "ec", "ttl": "24h", "no_store": true });
+    post(&root, "team/pki/roles/web", role).await;
+    let log = audit_log(&cluster).await;
+
+    let source = "pkiCert `team/pki/issue/web` `common_name=a.test`";
+    let _agent = agent(&cluster, "agent", &template("web", source, "{{ .Cert }}"));
+    next(&dir.join("web"), "").await;
+    let token = json!({ "token": next(&dir.join("token"), "").await });
+    let uses = async || post(&root, "auth/token/lookup", token.clone()).await["num_uses"].clone();
+    let before = uses().await;
+    audited_requests(&log, "issuer/default/json", 3).await;
+    assert_eq!(uses().await, before);
+}

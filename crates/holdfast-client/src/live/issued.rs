@@ -49,6 +49,7 @@ impl<T: Send + Sync + 'static> IssuedSource<T> {
     fn check(&self) -> RevocationCheck {
         RevocationCheck {
             lease_id: self.lifetime.lease_id.clone(),
+            lease_namespace: self.lifetime.lease_namespace.clone(),
             certificate: self.certificate.clone(),
             ..RevocationCheck::new(self.client.clone(), self.lifetime.expiry.clone())
         }
@@ -68,7 +69,7 @@ impl<T: Send + Sync + 'static> LiveSource for IssuedSource<T> {
             .client
             .granted::<Json>(self.request.clone(), "")
             .await?;
-        let mut lifetime = Lifetime::of(decode(&body)?, grant.asked);
+        let mut lifetime = Lifetime::of(decode(&body)?, grant.asked).issued_at(&self.request.path);
         if let (None, Some(end)) = (&lifetime.lease_id, body["data"]["expiration"].as_u64()) {
             let left = Duration::from_secs(end)
                 .saturating_sub(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
