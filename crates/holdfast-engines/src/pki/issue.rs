@@ -267,6 +267,9 @@ fn allowed_names(
         }
     } else {
         names = given_names(fields, role.enforce_hostnames)?;
+        for text in texts(fields, "alt_names")? {
+            rules.check_address_as_host("alt_names", text.trim())?;
+        }
     }
     let mut common_name = String::new();
     if let Some(csr) = csr.filter(|_| role.use_csr_common_name) {

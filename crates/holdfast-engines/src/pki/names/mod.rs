@@ -170,8 +170,17 @@ impl Names {
             return Ok(());
         }
         let name = without_final_dot(text);
+        let what = match name
+            .bytes()
+            .all(|byte| byte.is_ascii_digit() || byte == b'.')
+        {
+            true => {
+                "a host name is not valid; unlike Vault, Holdfast refuses a number, which clients can take for an address: write the address in full"
+            }
+            false => "a host name is not valid",
+        };
         let found = host(name, strict);
-        let found = found.ok_or_else(|| invalid(field, "a host name is not valid", text))?;
+        let found = found.ok_or_else(|| invalid(field, what, text))?;
         add(&mut self.dns, as_written(name, found));
         Ok(())
     }
@@ -395,6 +404,15 @@ impl<'a> Rules<'a> {
             let own = other(rule);
             rule == "*" || own.is_some_and(|(own, rule)| own == oid && matches(&rule, value))
         })
+    }
+
+    /// An address among host names must also be allowed as one, or it would evade a policy that denies `ip_sans`.
+    pub(super) fn check_address_as_host(&self, field: &str, text: &str) -> Result<(), Refusal> {
+        if text.parse::<IpAddr>().is_ok() && !self.allows_host(text) {
+            let what = "an address is not allowed by this role as a host name; put it in ip_sans";
+            return Err(invalid(field, what, text));
+        }
+        Ok(())
     }
 
     /// Checks a common name, and adds it to the alternative names if it is one.

@@ -167,6 +167,7 @@ async fn role_limits_names_keys_and_times() {
         json!({ "common_name": "evil.org" }),
         json!({ "common_name": "a.example.com", "alt_names": "evil.org" }),
         json!({ "common_name": "a.example.com", "alt_names": "a@evil.org" }),
+        json!({ "common_name": "a.example.com", "alt_names": "b.example.com, 10.0.0.1" }),
         json!({ "common_name": "a.example.com", "uri_sans": "https://a.example.com/" }),
         json!({ "common_name": "a.example.com", "other_sans": "1.2.3;UTF8:x" }),
         json!({ "common_name": "a.example.com", "user_ids": "root" }),
