@@ -48,6 +48,7 @@ impl Upkeep {
             timing: timing_name(cluster.timing).to_owned(),
             home_region: cluster.home_region.clone(),
             discard_restored_ca: self.config.peer.discard_restored_ca,
+            has_manual_certificate: self.config.certificate_lifetime().is_none(),
         });
         self.consensus.report_removal(self.standing.removal());
         // `move_authority_key` reports a file that cannot be read.

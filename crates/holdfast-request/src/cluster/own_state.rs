@@ -35,6 +35,8 @@ pub struct StartSettings {
     pub home_region: String,
     /// Whether the CA in another cluster's snapshot is discarded when the snapshot is restored.
     pub discard_restored_ca: bool,
+    /// Whether the operator creates the node's certificates, so that the node does not renew them.
+    pub has_manual_certificate: bool,
 }
 
 /// A node's settings that need no restart, and the state of its configuration file.

@@ -181,6 +181,16 @@ impl CaRotation {
 
     fn prepare(&mut self, txn: &mut Txn, own_state: &OwnState) -> Result<(), Refusal> {
         check_may_rotate(txn)?;
+        // The rotation could only be rolled back, and would block joins until then. Other members report it themselves.
+        if own_state
+            .settings
+            .get()
+            .is_some_and(|own| own.has_manual_certificate)
+        {
+            return refuse(
+                "this node does not renew its own certificate; set peer.certificate_lifetime on all nodes, or follow \"Rotating your own CA\" in docs/operations/tls.md",
+            );
+        }
         self.ends_exposure = txn.note_rotation()?;
         let old = issuer(txn)?;
         let new = if let Some(generate) = own_state.ca_generator {

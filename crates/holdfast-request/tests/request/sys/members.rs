@@ -288,3 +288,15 @@ async fn new_certificates_have_the_clusters_date_and_not_that_of_its_node() {
     assert!(ClusterAuthority::is_valid_at(new, date));
     assert!(!ClusterAuthority::is_valid_at(both, date));
 }
+
+#[tokio::test]
+async fn node_with_a_manual_certificate_begins_no_ca_rotation() {
+    let cluster = cluster().await;
+    cluster.node.0.set_start_settings(StartSettings {
+        has_manual_certificate: true,
+        ..StartSettings::default()
+    });
+    let prepared = cluster.write("sys/rotate/ca", json!({ "step": "prepare" }));
+    expect_text(prepared.await, "peer.certificate_lifetime");
+    assert_eq!(cluster.data("sys/rotate/ca").await["phase"], "none");
+}
