@@ -204,10 +204,17 @@ impl Lookup for Message {
     const WORK: Work = Work::Network;
 
     fn run(&self) -> BoxFuture<'_, Result<(), LookupError>> {
-        let request = Request::post(&self.url).trust(&self.ca_pem);
-        let request = request.json(&self.body).signed(&self.key);
-        Box::pin(async {
-            let answer = request.send().await.and_then(|answer| answer.successful());
+        let post = |body: &Json| {
+            let request = Request::post(&self.url).trust(&self.ca_pem);
+            request.json(body).signed(&self.key).send()
+        };
+        Box::pin(async move {
+            let mut answer = post(&self.body).await;
+            // Some chats, such as Google's, refuse members that they do not know.
+            if answer.as_ref().is_ok_and(|answer| answer.status == 400) {
+                answer = post(&serde_json::json!({ "text": self.body["text"] })).await;
+            }
+            let answer = answer.and_then(|answer| answer.successful());
             let failed =
                 |why: holdfast_connectors::http::Error| LookupError::Failed(why.to_string());
             answer.map(drop).map_err(failed)

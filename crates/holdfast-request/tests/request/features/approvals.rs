@@ -647,3 +647,31 @@ async fn webhook_learns_what_waits() {
     let signature: String = signature.iter().map(|byte| format!("{byte:02x}")).collect();
     assert!(headers.contains(&format!("x-holdfast-signature: sha256={signature}")));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn chat_that_refuses_unknown_members_gets_only_the_text() {
+    let office = Office::open().await;
+    let cluster = &office.cluster;
+    let accepted = Arc::new(Mutex::new(Vec::new()));
+    let own = Arc::clone(&accepted);
+    let double = https::serve(move |_, request| {
+        let message: Json = serde_json::from_str(&request.body).unwrap();
+        if message.as_object().unwrap().len() > 1 {
+            return (400, json!({}));
+        }
+        own.lock().unwrap().push(message["text"].to_string());
+        (200, json!({}))
+    });
+    let double = double.await;
+    let settings = json!({ "webhook_url": double.url, "webhook_ca": double.ca_pem, "webhook_key": "0123456789abcdef" });
+    cluster.post("sys/config/control-group", settings).await;
+    cluster.set_time_ms(1_000_000).await;
+    office.ask(ANN, Write, "kv/one", json!({ "a": 1 })).await;
+    cluster.set_time_ms(1_001_000).await;
+    while cluster.node.0.leader_round().await.unwrap() {}
+    let accepted = accepted.lock().unwrap();
+    assert!(
+        accepted.len() == 1 && accepted[0].contains("kv/one"),
+        "{accepted:?}"
+    );
+}
