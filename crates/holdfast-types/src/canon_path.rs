@@ -33,7 +33,9 @@ pub enum PathError {
     #[error("path has a relative segment")]
     RelativeSegment,
     /// A character that is not allowed in a path.
-    #[error("path has a control character or an invisible character")]
+    #[error(
+        "path has a control character or an invisible character; unlike Vault, Holdfast also refuses those such as U+200B: remove it"
+    )]
     ForbiddenCharacter,
     /// Not UTF-8, or a percent sign without two hexadecimal digits.
     #[error("path is not valid UTF-8 with percent encoding")]

@@ -12,6 +12,7 @@
 //! - As in Vault, `a/b/+` also matches the directory `a/b/`, unless a rule matches `a/b`.
 
 mod load;
+mod unlike_vault;
 
 pub use load::{acl_of, acl_of_caller, acl_with};
 
@@ -398,21 +399,6 @@ impl Acl {
         let mut directories = path.match_indices('/').filter_map(|(at, _)| path.get(..at));
         directories.any(|directory| denied(self.rules_for_directory(directory)))
             || !path.ends_with('/') && denied(self.rules_for_text(path))
-    }
-
-    /// Whether the rule that denies a path would not apply in Vault: its case differs, or its template has no value.
-    #[must_use]
-    pub fn denies_unlike_vault(&self, path: &str) -> bool {
-        if !self.denials {
-            return false;
-        }
-        let deciding = self.rules_for_text(&self.full(path));
-        let is_unresolved = deciding
-            .first()
-            .is_some_and(|rule| rule.pattern.is_unresolved());
-        deciding.capabilities().denies()
-            && !deciding.rules.is_empty()
-            && (is_unresolved || !deciding.exact)
     }
 
     /// The names of the capabilities on a path, sorted: `["root"]` for everything, `["deny"]` for nothing.

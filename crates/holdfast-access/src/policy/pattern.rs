@@ -274,6 +274,14 @@ impl PatternTemplate {
         })
     }
 
+    /// Whether the caller's values are not usable, and would match the path if they were.
+    pub(crate) fn matches_only_unchecked(&self, values: &Substitution<'_>, path: &str) -> bool {
+        let unchecked: Option<String> = self.template.fill(values, &[]).collect();
+        let pattern = unchecked.and_then(|text| Pattern::parse(&text).ok());
+        pattern.is_some_and(|pattern| pattern.matches(path))
+            && self.resolve(values, false).is_none()
+    }
+
     /// A pattern that matches at least every path that the rule can apply to: `+` replaces segments with a template.
     pub(crate) fn outline(&self) -> Option<Pattern> {
         let text = self.template.with_each(&GAP.to_string());

@@ -214,7 +214,12 @@ impl Search<'_, '_> {
     /// For a token that names the resource on which its client runs.
     fn on_host(&mut self, host: &ResourceId) -> Result<Place, Refusal> {
         let given = self.given;
-        let mismatch = |field: &str| Refusal::field(field, "does not match the token's claims");
+        let mismatch = |field: &str| {
+            Refusal::field(
+                field,
+                "does not match the token's claims; unlike Vault, Holdfast compares whole names: name the resource on which the client runs",
+            )
+        };
         if !given.has_group_of(host) {
             return Err(mismatch("subscription_id, resource_group_name"));
         }
@@ -249,7 +254,7 @@ impl Search<'_, '_> {
         if !given.scale_set.is_empty() && !is_same(&given.scale_set, &place.scale_set) {
             return Err(Refusal::field(
                 "vmss_name",
-                "is not the scale set of the machine",
+                "is not the scale set of the machine, which Vault does not check; name that one, or send vm_name",
             ));
         }
         place.location = resource.location;
@@ -291,7 +296,7 @@ impl Search<'_, '_> {
         };
         let group = (*self.ctx.lookup(&question)?).clone();
         place.group = group.ok_or_else(|| {
-            refused("the token is not that of a managed identity in an authorized resource group")
+            refused("the token is not that of a managed identity in an authorized resource group; unlike Vault, Holdfast needs the identity in a bound group, or assigned to the resource_id in one")
         })?;
         Ok(place)
     }

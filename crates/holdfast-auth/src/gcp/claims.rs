@@ -48,7 +48,9 @@ pub(super) fn check(
     };
     let start = claim("nbf");
     if !start.is_null() && start.as_u64().is_none_or(|at_s| at_s > now_s + CLOCK_S) {
-        return Err(refused("JWT is not valid yet"));
+        return Err(refused(
+            "JWT is not valid yet; unlike Vault, Holdfast checks nbf: correct the clock of its signer",
+        ));
     }
     let (lifetime_s, setting) = match role.kind {
         Type::Iam => (role.max_jwt_exp_s, " (max_jwt_exp)"),
@@ -61,7 +63,7 @@ pub(super) fn check(
     }
     if !is_for_role(claim("aud"), name) {
         return Err(refused(
-            "the JWT claim 'aud' must end in \"vault/\" and the name of the role",
+            "the JWT claim 'aud' must end in \"vault/\" and the name of the role; unlike Vault, Holdfast also refuses a JWT without it",
         ));
     }
     let is_identity_token = signer == Signer::Google;

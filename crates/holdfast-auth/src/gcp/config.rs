@@ -307,7 +307,10 @@ fn update_alias(fields: &Fields, name: &str, own: &str, alias: &mut String) -> R
         return Ok(());
     };
     if !["", "role_id", own].contains(&given) {
-        return Err(Refusal::field(name, &format!("must be role_id or {own}")));
+        return Err(Refusal::field(
+            name,
+            &format!("must be role_id or {own}; unlike Vault, Holdfast stores no other value"),
+        ));
     }
     given.clone_into(alias);
     Ok(())

@@ -145,7 +145,7 @@ fn authorize(
     let is_subject = |it: &Account| it.unique_id == proof.subject || it.email == proof.subject;
     let Some(account) = Option::clone(&found).filter(|it| is_subject(it) && !it.disabled) else {
         return Err(refused(
-            "could not find service account: it is deleted or disabled, or the auth method lacks the permission iam.serviceAccounts.get on it",
+            "could not find service account: it is deleted or disabled, or the auth method lacks the permission iam.serviceAccounts.get on it; unlike Vault, Holdfast refuses a disabled account: enable it",
         ));
     };
     if !role.admits_account(&account) {

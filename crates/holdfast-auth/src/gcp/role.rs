@@ -249,7 +249,10 @@ fn store(ctx: &mut Context<'_>, call: &Call, mut role: Role) -> Result<Reply, Re
     ] {
         // Without the entry, the list could be empty, which admits everything.
         if names.iter().any(String::is_empty) {
-            return Err(Refusal::field(field, "has an empty entry; remove it"));
+            return Err(Refusal::field(
+                field,
+                "has an empty entry; remove it (unlike Vault, Holdfast does not store it)",
+            ));
         }
         names.sort_unstable();
         names.dedup();
@@ -324,7 +327,7 @@ fn write(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     if let Some(field) = of_other_type.iter().find(|field| fields.has(field)) {
         let kind = role.kind.name();
         return Err(refused(&format!(
-            "invalid args found for role of type {kind}: {field}"
+            "invalid args found for role of type {kind}: {field}; remove it (unlike Vault, Holdfast never ignores a binding)"
         )));
     }
     for (field, target) in [

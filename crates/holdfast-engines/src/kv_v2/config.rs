@@ -139,7 +139,13 @@ pub(super) fn requested_max_versions(call: &Call) -> Result<Option<u32>, Refusal
         return Ok(None);
     };
     let valid = u32::try_from(requested).map(Some);
-    valid.map_err(|_| Refusal::field("max_versions", &format!("must be 0 to {}", u32::MAX)))
+    valid.map_err(|_| {
+        let text = format!(
+            "must be 0 to {}; unlike Vault, Holdfast does not convert a negative number",
+            u32::MAX
+        );
+        Refusal::field("max_versions", &text)
+    })
 }
 
 /// Converts a duration to nanoseconds. The parser limits durations to 100 years, so the number does not overflow.

@@ -198,7 +198,8 @@ pub fn latest(ctx: &mut Context<'_>, path: &str) -> Result<Option<Object>, Refus
 
 fn given(call: &Call) -> Result<&Object, Refusal> {
     let data = call.fields.json("data").and_then(Json::as_object);
-    data.ok_or_else(|| Refusal::Invalid("no data provided".to_owned()))
+    let text = "no data provided; send an object in `data` (unlike Vault, Holdfast does not take null for an empty one)";
+    data.ok_or_else(|| Refusal::Invalid(text.to_owned()))
 }
 
 /// Writes a new version and the secret's record, and deletes the values of the oldest versions beyond the limit.

@@ -201,7 +201,8 @@ pub(super) fn check(ctx: &Context<'_>, ca: &Ca, template: &Template) -> Result<(
     Err(Refusal::Invalid(format!(
         "a root or intermediate certificate is not authorized to sign for this name: its name \
          constraints forbid one of the SANs or the subject, or cannot be compared with it \
-         ({} on the issuer skips this check)",
+         ({} on the issuer skips this check). Unlike Vault, Holdfast also refuses a wildcard that \
+         covers an excluded name",
         DISABLE_CHECKS.name
     )))
 }

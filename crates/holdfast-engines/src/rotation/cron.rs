@@ -15,6 +15,7 @@ const MONTHS: [&str; 12] = [
 ];
 const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 const FORM: &str = "must have the form of cron with five fields, such as \"0 3 * * SAT\"";
+const VALUES: &str = "has a value, range or step that cron does not allow: the fields are minute (0-59), hour (0-23), day (1-31), month (1-12) and weekday (0-7), and a range must ascend";
 
 pub(super) enum Cron {
     Vault(VaultCron),
@@ -38,7 +39,7 @@ impl Cron {
         if let Some(cron) = VaultCron::parse(fields) {
             return Ok(Self::Vault(cron));
         }
-        let extended = croner::Cron::from_str(text).map_err(|_| FORM)?;
+        let extended = croner::Cron::from_str(text).map_err(|_| VALUES)?;
         Ok(Self::Extended(Box::new(extended)))
     }
 
@@ -226,6 +227,9 @@ mod tests {
             "TZ=Asia/Tokyo 0 3 * * *",
         ] {
             assert!(Cron::parse(text).is_err(), "{text}");
+        }
+        for text in ["61 * * * *", "0 0 * * FRI-MON", "0 0 * * 1#6"] {
+            assert_eq!(Cron::parse(text).err(), Some(VALUES), "{text}");
         }
         for text in ["0 0 30 2 *", "0 0 31 4,6,9,11 ?", "0 0 30-31 feb */1"] {
             assert!(!Cron::parse(text).unwrap().is_possible(), "{text}");

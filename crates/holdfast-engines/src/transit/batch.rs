@@ -32,7 +32,11 @@ pub(super) const SIGNATURE_CONTEXT: Field = refused(
 );
 
 fn missing(name: &str) -> Refusal {
-    Refusal::field(name, &format!("is required (missing {name})"))
+    let advice = match name {
+        "input" => "; unlike Vault, Holdfast does not take it as empty: send \"\" for that",
+        _ => "",
+    };
+    Refusal::field(name, &format!("is required (missing {name}){advice}"))
 }
 
 /// One input.

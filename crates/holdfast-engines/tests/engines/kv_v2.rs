@@ -75,10 +75,8 @@ fn writes_without_data_or_path_are_rejected() {
     for operation in [Write, Patch] {
         for body in [json!({}), json!({"value": "canary"}), json!({"data": null})] {
             let answer = kv.call(operation, "data/a", body);
-            assert_eq!(
-                (answer.status, answer.error.as_str()),
-                (400, "no data provided")
-            );
+            assert_eq!(answer.status, 400);
+            assert!(answer.error.starts_with("no data provided; "));
         }
         let answer = kv.call(operation, "data/a", json!({"data": "canary"}));
         assert_eq!(answer.status, 400);

@@ -276,7 +276,8 @@ fn create(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
 fn update(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let settings = Settings::load(ctx.txn, ctx.namespace)?;
     let known = settings.method(call.param("method_id"));
-    let known = known.ok_or(Refusal::NotFound)?;
+    let text = "not found: no MFA method has this ID; unlike Vault, Holdfast reports no success then: leave the ID out to create one";
+    let known = known.ok_or_else(|| Refusal::NoRoute(text.to_owned()))?;
     let method = MfaMethod {
         name: known.name.clone(),
         ..MfaMethod::new(known.id.clone())

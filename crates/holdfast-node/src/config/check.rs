@@ -92,8 +92,12 @@ impl Config {
         };
         let message = match (tls.require_and_verify_client_cert, &tls.client_ca_file) {
             (true, _) if tls.disable_client_certs => "contradicts api.tls.disable_client_certs",
-            (true, None) => "requires api.tls.client_ca_file",
-            (false, Some(_)) => "must be true if api.tls.client_ca_file is set",
+            (true, None) => {
+                "requires api.tls.client_ca_file; unlike Vault, Holdfast does not trust the system's CAs for clients"
+            }
+            (false, Some(_)) => {
+                "must be true if api.tls.client_ca_file is set; unlike Vault, Holdfast does not ignore that file"
+            }
             _ => return Ok(()),
         };
         Err(("api.tls.require_and_verify_client_cert", message))

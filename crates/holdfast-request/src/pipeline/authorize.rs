@@ -10,6 +10,7 @@ use holdfast_contract::{Call, Guard, Matched, Operation, Refusal, SysContext};
 use holdfast_types::CanonPath;
 
 const READ_PARAMETERS: &str = "allowed_parameters, denied_parameters or required_parameters of the policy's rule for this path do not allow the query of this read";
+const WRITE_PARAMETERS: &str = "allowed_parameters, denied_parameters or required_parameters of the policy's rule for this path do not allow this write; unlike Vault, Holdfast checks each entry of a list, every notation of a value, and the query: change the request or the rule";
 const NEEDS_CREATE: &str = "a first write to this path needs `create`; whether it needs `create` or `update` depends on the cluster setting vault_create_update";
 const NEEDS_UPDATE: &str = "every write to this path needs `update`; whether the first needs `create` or `update` depends on the cluster setting vault_create_update";
 
@@ -119,11 +120,17 @@ fn denial(
     {
         return Refusal::DeniedWith(NEEDS_SUDO);
     }
-    match (operation == Operation::Read).then(|| missing(&Capability::Read)) {
-        Some(Some(Missing::Parameter(_) | Missing::Value(_))) => {
-            Refusal::DeniedWith(READ_PARAMETERS)
-        }
-        _ => Refusal::Denied,
+    // All of the operation's capabilities, so that the text does not tell whether the target exists.
+    let is_constrained = capabilities(operation).iter().any(|needed| {
+        matches!(
+            missing(needed),
+            Some(Missing::Parameter(_) | Missing::Value(_))
+        )
+    });
+    match operation {
+        _ if !is_constrained => Refusal::Denied,
+        Operation::Read => Refusal::DeniedWith(READ_PARAMETERS),
+        _ => Refusal::DeniedWith(WRITE_PARAMETERS),
     }
 }
 

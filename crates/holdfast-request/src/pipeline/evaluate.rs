@@ -25,6 +25,7 @@ const WRONG_MOUNT_TYPE: Refusal = Refusal::Precondition {
 };
 
 const WIDER_DENIAL: &str = "unlike in Vault, a rule that denies ignores case, and applies to every value of a template for which the token has none; set that value, or narrow the rule";
+const DROPPED_GRANT: &str = "unlike in Vault, a rule grants nothing if the value of its template contains `/`, `*` or `+`; change that value, or use metadata with `| segments N`";
 const UNKNOWN_NAMESPACE: &str = "the namespace in X-Vault-Namespace does not exist; unlike Vault's community edition, Holdfast does not ignore that header: create the namespace, or unset VAULT_NAMESPACE";
 
 /// The result of an evaluation.
@@ -179,18 +180,16 @@ impl Evaluation<'_, '_> {
             given => format!("{given}/"),
         };
         let full = format!("{namespace}{}", request.path.as_str());
-        let is_unlike_vault = self.authenticate().is_ok_and(|caller| {
-            let acl = acl_of_caller(self.txn, &caller, &caller.home.path);
-            let path = full.strip_prefix(caller.home.path.as_str());
-            acl.ok()
-                .zip(path)
-                .is_some_and(|(acl, path)| acl.denies_unlike_vault(path))
+        let reason = self.authenticate().ok().and_then(|caller| {
+            let acl = acl_of_caller(self.txn, &caller, &caller.home.path).ok()?;
+            let path = full.strip_prefix(caller.home.path.as_str())?;
+            if acl.denies_unlike_vault(path) {
+                return Some(WIDER_DENIAL);
+            }
+            acl.drops_grant(caller.identity.as_deref(), path)
+                .then_some(DROPPED_GRANT)
         });
-        if is_unlike_vault {
-            Refusal::DeniedWith(WIDER_DENIAL)
-        } else {
-            Refusal::Denied
-        }
+        reason.map_or(Refusal::Denied, Refusal::DeniedWith)
     }
 
     fn evaluate(&mut self) -> Result<Evaluated, Stop> {

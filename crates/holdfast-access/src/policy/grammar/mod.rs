@@ -132,6 +132,13 @@ impl VariableRule {
         }
         Some(rule)
     }
+
+    /// Whether Vault would let the rule grant something on this path, although the caller's value is not usable.
+    pub(crate) fn is_dropped_grant(&self, values: &Substitution<'_>, path: &str) -> bool {
+        let template = self.path.as_ref();
+        !self.outline.capabilities.has(Capability::Deny)
+            && template.is_some_and(|template| template.matches_only_unchecked(values, path))
+    }
 }
 
 /// The capabilities that a policy grants for one pattern.

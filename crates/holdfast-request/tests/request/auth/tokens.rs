@@ -189,3 +189,39 @@ async fn denial_that_vault_lacks_says_so_whether_or_not_the_mount_exists() {
         }
     }
 }
+
+#[tokio::test]
+async fn denial_names_an_unusable_template_value_or_a_parameter_constraint() {
+    let cluster = TestCluster::open().await;
+    let rules = r#"path "+/of/{{identity.entity.name}}/*" { capabilities = ["read"] }
+        path "kv/limited" {
+            capabilities = ["create", "update"]
+            allowed_parameters = { "k" = ["dev"] }
+        }"#;
+    cluster.policy(&cluster.node, "p", rules).await;
+    cluster
+        .post("sys/auth/userpass", json!({ "type": "userpass" }))
+        .await;
+    let user = json!({ "password": "p", "policies": "p" });
+    cluster.post("auth/userpass/users/ann", user.clone()).await;
+    let login = cluster.node.post("", "auth/userpass/login/ann", user).await;
+    let auth = login.auth.unwrap();
+    let entity = format!("identity/entity/id/{}", auth.entity_id);
+    cluster.post(&entity, json!({ "name": "ann/x" })).await;
+    let token = auth.client_token.as_str();
+    for mount in ["kv", "missing"] {
+        for (path, differs) in [("ann/x/a", true), ("ben/a", false)] {
+            let path = format!("{mount}/of/{path}");
+            let refusal = expect_refusal(cluster.node.read(token, &path).await);
+            assert_eq!(
+                refusal.to_string().contains("segments N"),
+                differs,
+                "{path}"
+            );
+        }
+    }
+    let refused = cluster
+        .node
+        .write(token, "kv/limited", json!({ "k": "ops" }));
+    expect_text(refused.await, "permission denied: allowed_parameters");
+}
