@@ -524,6 +524,11 @@ impl Config {
         !self.binddn.is_empty() && !self.bindpass.is_empty()
     }
 
+    /// Whether a login looks for the user's entry, instead of binding with a name that it composes.
+    pub(super) fn searches_before_bind(&self) -> bool {
+        self.has_account() || self.discoverdn
+    }
+
     pub(super) fn has_own_user_filter(&self) -> bool {
         self.userfilter != DEFAULT_USERFILTER
     }

@@ -61,8 +61,7 @@ impl Ask {
     async fn answer(&self) -> Result<Found, Error> {
         let config = &*self.config;
         let mut directory = Connection::open(&config.server()).await?;
-        let login_searches = config.has_account() || config.discoverdn;
-        let searches = login_searches || self.password.is_none();
+        let searches = config.searches_before_bind() || self.password.is_none();
         let mut entry = None;
         if searches {
             self.become_account(&mut directory).await?;
@@ -99,7 +98,7 @@ impl Ask {
         }
         let mut own = vec![self.username.clone()];
         // A renewal must find the groups that its login has found.
-        if accepted && login_searches && names.len() > 1 {
+        if accepted && config.searches_before_bind() && names.len() > 1 {
             own.extend(self.other_login_names(&mut directory, &dn, &names).await?);
         }
         let mut groups = Vec::new();

@@ -127,7 +127,7 @@ fn write_config(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, Refusal> {
     let mut config = Config::clone(&*config(ctx)?.unwrap_or_default());
     config.update(ctx, &call.fields)?;
     ctx.txn.store(&ctx.root().with("config"), &config)?;
-    let searches = config.has_account() || config.discoverdn || !config.upndomain.is_empty();
+    let searches = config.searches_before_bind() || !config.upndomain.is_empty();
     for (field, filter) in [
         ("userfilter", config.user_filter("x")),
         ("groupfilter", config.group_filter("x", "x")),
