@@ -20,7 +20,7 @@ pub mod token_leases;
 pub mod tokens;
 
 pub use acl::{Acl, Decision, Explanation, acl_of, acl_of_caller, acl_with};
-pub use elsewhere::refuse_in_child_namespace;
+pub use elsewhere::{TargetSearch, refuse_in_other_namespace};
 pub use policy::{
     Capability, CapabilitySet, ControlGroup, DEFAULT_POLICY, Factor, Finding, Inputs, KV2_ROUTES,
     Missing, Pattern, PatternError, Policy, PolicyError, PolicyName, Rule, VariableRule,

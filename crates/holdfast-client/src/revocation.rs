@@ -10,6 +10,7 @@ use crate::request::{Consistency, Request};
 use crate::retry::half_random;
 use crate::sdk_error::{ErrorKind, SdkError};
 use serde_json::{Value as Json, json};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::sleep;
@@ -30,6 +31,7 @@ pub(crate) struct RevocationCheck {
     pub(crate) ssh: Option<SshCheck>,
     /// A revocation ends it.
     pub(crate) expiry: Expiry,
+    pub(crate) has_warned: Arc<AtomicBool>,
 }
 
 impl RevocationCheck {
@@ -42,6 +44,7 @@ impl RevocationCheck {
             certificate: None,
             ssh: None,
             expiry,
+            has_warned: Arc::default(),
         }
     }
 
@@ -83,7 +86,15 @@ impl RevocationCheck {
                 data["ttl"].as_i64().is_some_and(|ttl| ttl <= 0)
                     && self.expiry.time_left() > Some(TTL_MARGIN)
             }
-            Err(error) => shows_end(&error),
+            Err(error) => {
+                if error.kind() == ErrorKind::PermissionDenied
+                    && !self.has_warned.swap(true, Ordering::Relaxed)
+                {
+                    let namespace = &self.lease_namespace;
+                    tracing::warn!(%error, namespace, "lookup is denied, so a revocation goes unnoticed");
+                }
+                shows_end(&error)
+            }
         }
     }
 

@@ -235,8 +235,7 @@ async fn audited_requests(log: &Path, end: &str, count: usize) -> Vec<String> {
 async fn template_keeps_a_lease_of_a_namespace_in_its_path_and_of_a_revoked_issuers_twin() {
     let cluster = cluster_with_role().await;
     let (root, dir) = (cluster.root(1), cluster.dir());
-    let rules = r#"path "team/pki/issue/*" { capabilities = ["update"] }
-        path "team/sys/leases/lookup" { capabilities = ["update"] }"#;
+    let rules = r#"path "team/pki/issue/*" { capabilities = ["update"] }"#;
     post(&root, "sys/policies/acl/app", json!({ "policy": rules })).await;
     post(&root, "sys/namespaces/team", json!({})).await;
     post(&root, "team/sys/mounts/pki", json!({ "type": "pki" })).await;

@@ -4,9 +4,9 @@
 //! transaction.
 
 use super::{caller, find_token, given_token, key_by_accessor};
-use crate::refuse_in_child_namespace;
-use crate::token::{revoke, revoke_orphan};
+use crate::token::{find, revoke, revoke_orphan};
 use crate::tokens::key_of_accessor;
+use crate::{TargetSearch, refuse_in_other_namespace};
 use holdfast_contract::{Call, Refusal, Reply, SysContext};
 
 pub(super) fn calling_token(ctx: &mut SysContext<'_>, _: &Call) -> Result<Reply, Refusal> {
@@ -43,8 +43,8 @@ pub(super) fn by_accessor(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply
         return Ok(counted(call, revoke_tree(ctx, &key)?, 1));
     }
     let accessor = call.fields.text("accessor").unwrap_or_default();
-    refuse_in_child_namespace(ctx, "the token", |txn, child| {
-        Ok(key_of_accessor(txn, child.id, accessor)?.is_some())
+    refuse_in_other_namespace(ctx, TargetSearch::Everywhere, "the token", |txn, other| {
+        Ok(key_of_accessor(txn, other.id, accessor)?.is_some())
     })?;
     Ok(counted(
         call,
@@ -73,6 +73,11 @@ fn given_key(ctx: &mut SysContext<'_>, call: &Call) -> Result<Option<String>, Re
         return Ok(Some(key));
     }
     let Some(found) = find_token(ctx, token)? else {
+        if let Some(found) = find(ctx.txn, token)? {
+            refuse_in_other_namespace(ctx, TargetSearch::Everywhere, "the token", |_, other| {
+                Ok(other.id == found.record.namespace)
+            })?;
+        }
         return Ok(None);
     };
     check_revocable(&found.key)?;

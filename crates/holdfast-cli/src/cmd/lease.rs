@@ -132,7 +132,9 @@ impl Revoke {
             }
             Some(_) if !self.prefix => return format!("Revoked: {id}"),
             None if !self.prefix => return format!("Revoked (if it existed): {id}"),
-            Some(0) => return format!("There were no leases to revoke below {id}"),
+            Some(0) => {
+                return format!("There were no leases to revoke below {id} in this namespace");
+            }
             Some(1) => "1 lease".to_owned(),
             Some(count) => format!("{count} leases"),
             None => "any leases".to_owned(),
@@ -186,7 +188,7 @@ mod tests {
         };
         assert_eq!(result(false, Some(40)), "Revoked 40 leases below db");
         for force in [false, true] {
-            let none = "There were no leases to revoke below db";
+            let none = "There were no leases to revoke below db in this namespace";
             assert_eq!(result(force, Some(0)), none);
         }
     }

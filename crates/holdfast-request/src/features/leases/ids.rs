@@ -4,8 +4,8 @@
 //! lease whatever precedes it.
 
 use super::tokens;
-use holdfast_access::refuse_in_child_namespace;
 use holdfast_access::token_leases::TokenLeases;
+use holdfast_access::{TargetSearch, refuse_in_other_namespace};
 use holdfast_barrier::{Txn, TxnError};
 use holdfast_contract::{Call, Lease, Matched, MountEntry, Refusal, SysContext, mounts};
 use holdfast_lease::{LeaseId, leases};
@@ -130,10 +130,10 @@ pub(super) fn within(child: &str, own: &str, path: &CanonPath) -> CanonPath {
         .unwrap_or_else(|| path.clone())
 }
 
-/// Fails if the lease is in a child namespace.
+/// Fails if the lease is in another namespace.
 pub(super) fn refuse_elsewhere(ctx: &mut SysContext<'_>, id: &CanonPath) -> Result<(), Refusal> {
     let own = ctx.namespace_path;
-    refuse_in_child_namespace(ctx, "the lease", |txn, child| {
-        Ok(present(txn, child.id, &within(&child.path, own, id))?.is_some())
+    refuse_in_other_namespace(ctx, TargetSearch::Everywhere, "the lease", |txn, other| {
+        Ok(present(txn, other.id, &within(&other.path, own, id))?.is_some())
     })
 }

@@ -2,7 +2,7 @@
 
 use super::routes::{check_older, counted, waits};
 use super::{ids, tokens};
-use holdfast_access::{acl_of_caller, refuse_in_child_namespace};
+use holdfast_access::{TargetSearch, acl_of_caller, refuse_in_other_namespace};
 use holdfast_barrier::ScanGuard;
 use holdfast_contract::{
     Call, FollowUp, Lease, LeaseState, MountEntry, Refusal, Reply, SysContext, mounts,
@@ -115,10 +115,15 @@ fn check_misplaced(ctx: &mut SysContext<'_>, prefix: &str) -> Result<Option<Stri
     }
     if !has_mount {
         let own = ctx.namespace_path;
-        refuse_in_child_namespace(ctx, "a mount with this path", |txn, child| {
-            let path = ids::within(&child.path, own, &path);
-            Ok(path.as_str().is_empty() || mounts::find(txn, child.id, &path)?.is_some())
-        })?;
+        refuse_in_other_namespace(
+            ctx,
+            TargetSearch::Children,
+            "a mount with this path",
+            |txn, child| {
+                let path = ids::within(&child.path, own, &path);
+                Ok(path.as_str().is_empty() || mounts::find(txn, child.id, &path)?.is_some())
+            },
+        )?;
     }
     Ok(None)
 }

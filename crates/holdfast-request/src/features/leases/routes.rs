@@ -4,6 +4,7 @@ use super::counts::{count, irrevocable};
 use super::ids::{self, MountedLease};
 use super::prefixes::{locate, revoke_force, revoke_prefix};
 use super::{issue, tokens};
+use holdfast_access::acl_of_caller;
 use holdfast_barrier::ScanGuard;
 use holdfast_contract::mount_walk::CHILD_NAMESPACES;
 use holdfast_contract::{
@@ -121,7 +122,8 @@ pub(crate) static ROUTES: &[Route] = &[
         "Shows a lease.",
         &[ID],
         &[SysMethod::query(lookup)],
-    ),
+    )
+    .follows_token(),
     Route::new(
         "leases/lookup/{prefix*}",
         "Lists the leases under a prefix.",
@@ -176,6 +178,22 @@ fn find_lease(ctx: &mut SysContext<'_>, id: &str) -> Result<Option<MountedLease>
     Ok(ids::find(ctx.txn, ctx.namespace, &ids::parse(id)?)?)
 }
 
+/// A token of a namespace above can look up its own leases, so that an agent notices their revocation. For others, it needs
+/// a rule for this namespace.
+fn check_lookup(ctx: &mut SysContext<'_>, owners: &str) -> Result<(), Refusal> {
+    let caller = ctx.caller.ok_or(Refusal::Denied)?;
+    let is_owner =
+        !caller.token_key.is_empty() && owners.lines().any(|key| key == caller.token_key);
+    if is_owner || caller.home.id == ctx.namespace {
+        return Ok(());
+    }
+    let acl = acl_of_caller(ctx.txn, caller, ctx.namespace_path)?;
+    let granted = acl.capabilities(&ids::parse("sys/leases/lookup")?);
+    (acl.is_root() || granted.contains(&"update"))
+        .then_some(())
+        .ok_or(Refusal::Denied)
+}
+
 fn lookup(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
     let (id, now_ms) = (ids::given(call)?, ctx.stamp_ms());
     let calendar = ctx.txn.calendar().clone();
@@ -187,6 +205,7 @@ fn lookup(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         let token = tokens::find(ctx, id)?
             .ok_or_else(|| invalid("invalid lease"))?
             .record;
+        check_lookup(ctx, "")?;
         return Ok(Reply::json(json!({
             "id": id,
             "issue_time": time(token.created_ms),
@@ -198,6 +217,7 @@ fn lookup(ctx: &mut SysContext<'_>, call: &Call) -> Result<Reply, Refusal> {
         })));
     }
     let (mount, lease) = find_lease(ctx, id)?.ok_or_else(|| invalid("invalid lease"))?;
+    check_lookup(ctx, &lease.token_key)?;
     Ok(Reply::json(json!({
         "id": format!("{}{}", mount.path, lease.path),
         "issue_time": time(lease.issued_ms),

@@ -238,3 +238,85 @@ async fn unknown_target_is_searched_in_more_namespaces_than_one_read_set_holds()
     let id = json!({ "lease_id": "a/".repeat(24) + "b" });
     assert_eq!(count(&cluster, "sys/leases/revoke", id).await, 0);
 }
+
+#[tokio::test]
+async fn target_in_the_parent_is_named_only_to_a_token_that_works_there() {
+    let cluster = cluster_with_accounts("above").await;
+    cluster.post("sys/namespaces/team", json!({})).await;
+    let id = lease(&cluster, "db").await;
+    let token = cluster
+        .post("auth/token/create", json!({}))
+        .await
+        .auth
+        .unwrap();
+    let rules = json!({ "policy": r#"path "*" { capabilities = ["update"] }"# });
+    cluster.post("team/sys/policies/acl/all", rules).await;
+    let tenant = cluster.post("team/auth/token/create", json!({ "policies": ["all"] }));
+    let tenant = tenant.await.auth.unwrap().client_token;
+    for (path, body) in [
+        (
+            "team/auth/token/revoke",
+            json!({ "token": token.client_token.as_str() }),
+        ),
+        (
+            "team/auth/token/revoke-accessor",
+            json!({ "accessor": token.accessor }),
+        ),
+        ("team/sys/leases/revoke", json!({ "lease_id": id })),
+    ] {
+        expect_text(
+            cluster.write(path, body.clone()).await,
+            "is in the root namespace",
+        );
+        cluster.node.post(&tenant, path, body).await;
+    }
+    assert_eq!(accounts("above"), 1);
+    expect_ok(
+        cluster
+            .node
+            .read(&token.client_token, "auth/token/lookup-self")
+            .await,
+    );
+}
+
+#[tokio::test]
+async fn parents_token_looks_up_only_its_own_leases_in_a_child() {
+    let cluster = TestCluster::open().await;
+    cluster.post("sys/namespaces/team", json!({})).await;
+    let mount = json!({ "type": "accounts", "options": { "system": "own leases" } });
+    cluster.post("team/sys/mounts/db", mount).await;
+    let reads = r#"path "team/db/creds/*" { capabilities = ["read"] }"#;
+    let mut tokens = Vec::new();
+    for (number, rule) in ["", "", r#"["update"]"#, r#"["deny"]"#].iter().enumerate() {
+        let more = match *rule {
+            "" => String::new(),
+            rule => format!(r#"path "team/sys/leases/lookup" {{ capabilities = {rule} }}"#),
+        };
+        let name = format!("p{number}");
+        cluster
+            .policy(&cluster.node, &name, &format!("{reads}\n{more}"))
+            .await;
+        tokens.push(
+            cluster
+                .token(&cluster.node, json!({ "policies": [name] }))
+                .await,
+        );
+    }
+    let issue = async |token: &str| {
+        let issued = expect_ok(cluster.node.read(token, "team/db/creds/dev").await);
+        json!({ "lease_id": issued.lease.unwrap().lease_id })
+    };
+    let look_up = async |token: &str, id: &Json| {
+        cluster
+            .node
+            .write(token, "team/sys/leases/lookup", id.clone())
+            .await
+    };
+    let id = issue(&tokens[0]).await;
+    expect_ok(look_up(&tokens[0], &id).await);
+    expect_denied(look_up(&tokens[1], &id).await);
+    expect_ok(look_up(&tokens[2], &id).await);
+    expect_denied(look_up(&tokens[3], &issue(&tokens[3]).await).await);
+    cluster.post("team/sys/leases/revoke", id.clone()).await;
+    expect_text(look_up(&tokens[0], &id).await, "invalid lease");
+}
