@@ -37,11 +37,16 @@ download() {
 
 # A Python environment with these packages.
 python_with() {
+  python3 -c "import sys; sys.exit(sys.version_info < (3, 15))" || fail "Python 3.15 or newer is not installed"
   if ! python3 -m venv --clear "$home"; then
     packages python3-venv
     python3 -m venv --clear "$home"
   fi
   "$home/bin/python" -m pip install --no-input --quiet "$@"
+}
+
+need_node() {
+  node --eval "process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)" || fail "Node.js 26 or newer is not installed"
 }
 
 # The programs of these packages of conda-forge.
@@ -90,7 +95,7 @@ cargo-deny)
   ;;
 cargo-semver-checks)
   # It must support the rustdoc JSON of the workspace's `rust-version`.
-  crate cargo-semver-checks 0.51.0
+  crate cargo-semver-checks 0.52.0
   echo "$home/bin/cargo-semver-checks"
   ;;
 shellcheck)
@@ -171,27 +176,26 @@ END
   [ $# -eq 0 ] || packages "$@"
   ;;
 hvac)
-  home=$HOLDFAST_CACHE/python/hvac-2.4.0
+  home=$HOLDFAST_CACHE/python-3.15/hvac-2.4.0
   "$home/bin/python" -c "import hvac" || python_with hvac==2.4.0
   echo "$home/bin/python"
   ;;
 api-clients)
-  set -- grpcio==1.85.1 grpcio-health-checking==1.85.1 grpcio-reflection==1.85.1 grpcio-status==1.85.1 \
-    openapi-python-client==0.29.1 openapi-schema-validator==0.9.0 ruff==0.17.5
-  home=$HOLDFAST_CACHE/python/api-clients-$(echo "$*" | cksum | tr ' ' -)
+  set -- grpcio==1.86.1 grpcio-health-checking==1.86.1 grpcio-reflection==1.86.1 grpcio-status==1.86.1 \
+    openapi-python-client==0.29.1 openapi-schema-validator==0.9.0 ruff==0.17.9
+  home=$HOLDFAST_CACHE/python-3.15/api-clients-$(echo "$*" | cksum | tr ' ' -)
   [ -e "$home/complete" ] || python_with "$@"
   touch "$home/complete"
   echo "$home/bin/python"
   ;;
 moto)
   # Behaves like AWS.
-  home=$HOLDFAST_CACHE/python/moto-5.2.7
+  home=$HOLDFAST_CACHE/python-3.15/moto-5.2.7
   "$home/bin/python" -c "import moto" || python_with moto==5.2.7 flask flask-cors
   echo "$home/bin/moto_server"
   ;;
 go)
-  # Older ones cannot build Vault's client.
-  go env GOVERSION | grep -E "^go1\.(2[3-9]|[3-9][0-9])" || fail "Go 1.23 or newer is not installed"
+  go env GOVERSION | grep -E "^go1\.(2[7-9]|[3-9][0-9])" || fail "Go 1.27 or newer is not installed"
   # Fills Go's cache, which takes minutes that would count against the time limit of a test.
   for module in clients/go plugins/database; do
     go -C "$(dirname "$0")/../tests/$module" list -mod=readonly -export . >/dev/null
@@ -199,29 +203,29 @@ go)
   command -v go
   ;;
 oidc-provider)
-  node --eval "process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)" || fail "Node 20 or newer is not installed"
-  home=$HOLDFAST_CACHE/node/oidc-provider@9.16.1
+  need_node
+  home=$HOLDFAST_CACHE/node/oidc-provider@9.17.0
   if [ ! -e "$home/complete" ]; then
-    npm install --ignore-scripts --no-audit --no-fund --prefix "$home" oidc-provider@9.16.1
+    npm install --ignore-scripts --no-audit --no-fund --prefix "$home" oidc-provider@9.17.0
     touch "$home/complete"
   fi
   echo "$home"
   ;;
 azurite)
-  # Microsoft's emulator of Azure Blob Storage. Later versions need Node 22.
-  node --eval "process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)" || fail "Node 20 or newer is not installed"
-  home=$HOLDFAST_CACHE/node/azurite@3.35.0
+  # Microsoft's emulator of Azure Blob Storage.
+  need_node
+  home=$HOLDFAST_CACHE/node/azurite@3.38.0
   if [ ! -e "$home/complete" ]; then
-    npm install --ignore-scripts --no-audit --no-fund --prefix "$home" azurite@3.35.0
+    npm install --ignore-scripts --no-audit --no-fund --prefix "$home" azurite@3.38.0
     touch "$home/complete"
   fi
   echo "$home/node_modules/.bin/azurite-blob"
   ;;
 js-linters)
-  node --eval "process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)" || fail "Node 20 or newer is not installed"
-  home=$HOLDFAST_CACHE/node/eslint@9.39.5-typescript@5.9.3
+  need_node
+  home=$HOLDFAST_CACHE/node/eslint@10.17.0-typescript@7.1.2
   if [ ! -e "$home/complete" ]; then
-    npm install --ignore-scripts --no-audit --no-fund --prefix "$home" eslint@9.39.5 @eslint/js@9.39.5 typescript@5.9.3
+    npm install --ignore-scripts --no-audit --no-fund --prefix "$home" eslint@10.17.0 @eslint/js@10.0.1 typescript@7.1.2
     touch "$home/complete"
   fi
   echo "$home/node_modules"
