@@ -21,7 +21,7 @@ jobs:
     timeout-minutes: 355
     container:
       # `cargo xtask actions` checks that this is the workspace's `rust-version`.
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       # Tests create namespaces and mounts, and kill processes that must be reaped.
       options: --privileged --init
     env:
@@ -37,11 +37,14 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.23"
+          go-version: "1.27"
           cache: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none

@@ -17,7 +17,7 @@ jobs:
     timeout-minutes: 120
     env:
       # `cargo xtask actions` checks that this is the workspace's `rust-version`.
-      RUSTUP_TOOLCHAIN: 1.95.0
+      RUSTUP_TOOLCHAIN: 1.100.1
     steps:
       - uses: actions/checkout@v5
         with:
@@ -44,7 +44,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       # `--verify` creates namespaces and mounts.
       options: --privileged --init
     steps:

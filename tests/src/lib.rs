@@ -26,7 +26,7 @@ pub use holdfast_ports::{free_address, free_port};
 pub use holdfast_skip::{are_installed, client_program, unsupported};
 pub use http::{Http, Response};
 pub use kubernetes::Kubernetes;
-pub use node::{Node, binary};
+pub use node::{Node, binary, shim_library};
 pub use process::Process;
 pub use seaweed::Seaweed;
 pub use wait::{eventually, try_until, until};

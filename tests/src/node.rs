@@ -5,11 +5,11 @@ use anyhow::{Context, ensure};
 use std::ffi::OsString;
 use std::fs::OpenOptions;
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Instant;
 
-/// The path of the `holdfast` binary under test: `HOLDFAST_BIN`, or the one next to this test's binary.
+/// The path of the `holdfast` binary under test: `HOLDFAST_BIN`, or the one in this test's target directory.
 ///
 /// # Panics
 /// If it was not built.
@@ -17,20 +17,26 @@ use std::time::Instant;
 pub fn binary() -> PathBuf {
     // Every test that starts a server passes here.
     holdfast_skip::keep_logs_on_panic();
-    if let Some(path) = std::env::var_os("HOLDFAST_BIN") {
+    built("HOLDFAST_BIN", "holdfast", "holdfast")
+}
+
+/// The path of the library that injects faults: `HOLDFAST_SHIM`, or the one in this test's target directory.
+///
+/// # Panics
+/// If it was not built.
+#[must_use]
+pub fn shim_library() -> PathBuf {
+    built("HOLDFAST_SHIM", "libholdfast_shim.so", "holdfast-shim")
+}
+
+fn built(variable: &str, file: &str, package: &str) -> PathBuf {
+    if let Some(path) = std::env::var_os(variable) {
         return path.into();
     }
     let test = std::env::current_exe().expect("a test has a path");
-    let built = test
-        .parent()
-        .and_then(Path::parent)
-        .map(|dir| dir.join("holdfast"))
-        .unwrap_or_default();
-    assert!(
-        built.exists(),
-        "build the server first: cargo build -p holdfast"
-    );
-    built
+    let mut above = test.ancestors().map(|dir| dir.join(file));
+    let found = above.find(|path| path.is_file());
+    found.unwrap_or_else(|| panic!("build {file} first: cargo build -p {package}"))
 }
 
 /// A node: its files and its process, if running.

@@ -1,12 +1,11 @@
 //! Keeps the build results of one checkout apart from those of the others that share cargo's build directory.
 //!
 //! Cargo identifies a workspace crate by its relative path and trusts modification times, so one checkout would run
-//! the code of another. But it also hashes the path of `RUSTC_WORKSPACE_WRAPPER` into the file names of workspace
+//! the code of another. But it also hashes the path of `RUSTC_WORKSPACE_WRAPPER` into the directories of workspace
 //! crates, and of no others. Each checkout therefore has wrappers of its own, and dependencies stay shared.
 //!
 //! Invariant: a build result is used only for the files that it was compiled from. The tests check it with real builds.
 
-use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::ErrorKind;
@@ -19,21 +18,18 @@ use anyhow::{Context, Result};
 
 use crate::sources;
 
-/// Records the hash in the names of each crate's files, so that they can be deleted later. A crate is compiled
+/// Records the output directory of each crate, so that it can be deleted later. A crate is compiled
 /// incrementally only from its second time: that costs a fifth more, and most crates of a clone are compiled once.
 /// Other shells than bash drop variables such as `CARGO_BIN_EXE_holdfast-cli` from the environment.
 const WRAPPER: &str = r#"#!/usr/bin/env bash
-home=${0%/*} arguments=() is_known=
+home=${0%/*} arguments=() is_known= previous=
 for argument; do
-  case $argument in
-  extra-filename=*)
-    if grep -qsxF "${argument#*=-}" "$home/units"; then is_known=1; else echo "${argument#*=-}" >>"$home/units"; fi
-    ;;
-  incremental=*)
+  if [ "$previous" = --out-dir ]; then
+    if grep -qsxF "$argument" "$home/units"; then is_known=1; else echo "$argument" >>"$home/units"; fi
+  elif [[ $argument = incremental=* ]]; then
     if [ -n "$is_known" ]; then argument=incremental=$home/incremental; else unset 'arguments[-1]' && continue; fi
-    ;;
-  esac
-  arguments+=("$argument")
+  fi
+  arguments+=("$argument") previous=$argument
 done
 set -- "${arguments[@]}"
 "#;
@@ -47,8 +43,6 @@ const COMPILERS: [(&str, &str); 3] = [
         r#"RUSTC_BOOTSTRAP=1 exec rustdoc "$@" -D warnings -Z unstable-options --check"#,
     ),
 ];
-/// The directories of a profile that have files of workspace crates.
-const RESULTS: [&str; 4] = [".fingerprint", "build", "deps", "examples"];
 /// A file whose modification time is this many seconds before its last change has been backdated.
 const BACKDATED_SECONDS_MIN: i64 = 2;
 
@@ -155,20 +149,11 @@ impl Checkout {
     /// Deletes everything that was compiled from this checkout.
     fn delete(&self) -> Result<()> {
         let units = fs::read_to_string(self.home.join("units")).unwrap_or_default();
-        let units: BTreeSet<&str> = units.lines().collect();
-        let entries = |directory: PathBuf| fs::read_dir(directory).into_iter().flatten().flatten();
-        // The profiles of other targets are one level deeper.
-        for profile in entries(self.build.clone()).flat_map(|it| entries(it.path()).chain([it])) {
-            for result in RESULTS
-                .iter()
-                .flat_map(|it| entries(profile.path().join(it)))
-            {
-                let name = result.file_name();
-                let name = name.to_string_lossy();
-                if name.split(['-', '.']).any(|part| units.contains(part)) {
-                    remove(&result.path())?;
-                }
-            }
+        // Cargo keeps all files of a unit in `PROFILE/build/PACKAGE/HASH`, and its output in `out` below that.
+        let outputs = units.lines().map(Path::new);
+        let own = outputs.filter(|out| out.starts_with(&self.build) && out.ends_with("out"));
+        for unit in own.filter_map(Path::parent) {
+            remove(unit)?;
         }
         remove(&self.home)
     }
@@ -189,6 +174,7 @@ pub(crate) fn remove(path: &Path) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
     use std::time::{Duration, UNIX_EPOCH};
 
     use tempfile::TempDir;
@@ -233,14 +219,12 @@ mod tests {
             Places::open(&at(name), &at("cache"), &at("cache/build")).unwrap()
         }
 
-        /// The names of the compiled files and of their fingerprints.
-        fn results(&self) -> BTreeSet<String> {
-            let directories = RESULTS.map(|it| self.0.path().join("cache/build/debug").join(it));
-            let entries = directories
-                .into_iter()
-                .flat_map(|it| fs::read_dir(it).unwrap());
-            let names = entries.map(|it| it.unwrap().file_name().into_string().unwrap());
-            names.collect()
+        /// The directories of the compiled units.
+        fn results(&self) -> BTreeSet<PathBuf> {
+            let entries = |path| fs::read_dir(path).unwrap().map(|it| it.unwrap().path());
+            entries(self.0.path().join("cache/build/debug/build"))
+                .flat_map(entries)
+                .collect()
         }
     }
 

@@ -149,7 +149,7 @@ impl PeerHandler for Barrier {
 }
 
 fn encode(message: &impl Serialize) -> Vec<u8> {
-    postcard::to_allocvec(message).expect("plain data that postcard can encode")
+    postcard::to_vec(message).expect("plain data that postcard can encode")
 }
 
 pub(crate) fn text(error: impl ToString) -> String {

@@ -50,7 +50,8 @@ impl Restored {
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         let row = (self, self.id, self.latest_stamp_ms);
-        postcard::to_extend(&row, vec![VERSION]).expect("plain data that postcard can encode")
+        postcard::serialize_with_flavor(&row, vec![VERSION])
+            .expect("plain data that postcard can encode")
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {

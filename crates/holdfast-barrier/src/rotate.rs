@@ -244,7 +244,7 @@ impl NextRootKeys {
     }
 
     fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, vec![NEXT_ROOT_KEYS_VERSION])
+        postcard::serialize_with_flavor(self, vec![NEXT_ROOT_KEYS_VERSION])
             .expect("plain data that postcard can hold")
     }
 }

@@ -155,8 +155,10 @@ impl SealConfig {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let next = self.next.as_ref().map_or(&[][..], |next| &next.holders);
         let encoded = match (&self.active.holders[..], next) {
-            ([], []) => postcard::to_extend(self, vec![SEAL_CONFIG_VERSION]),
-            holders => postcard::to_extend(&(self, holders), vec![VERSION_WITH_HOLDERS]),
+            ([], []) => postcard::serialize_with_flavor(self, vec![SEAL_CONFIG_VERSION]),
+            holders => {
+                postcard::serialize_with_flavor(&(self, holders), vec![VERSION_WITH_HOLDERS])
+            }
         };
         encoded.expect("plain data that postcard can hold")
     }

@@ -8,6 +8,7 @@ use crate::server_name::ServerName;
 use crate::tls_files::{TlsFiles, reloaded_ca, reloaded_identity};
 use crate::tpm::{HandshakeKey, TpmKey};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::CryptoProvider;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
@@ -238,7 +239,10 @@ impl HttpSettings {
         roots.add_parsable_certificates(trusted);
         let chain = certificates(pem).map_err(|_| BuildError::Certificate)?;
         let key = CertifiedKey::new(chain, key);
-        let mut tls = ClientConfig::builder()
+        let provider = CryptoProvider::get_default().expect("the caller has installed one");
+        let mut tls = ClientConfig::builder_with_provider(Arc::clone(provider))
+            .with_safe_default_protocol_versions()
+            .expect("a provider supports TLS 1.2 or 1.3")
             .with_root_certificates(roots)
             .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
         if self.skip_verify && TpmKey::from_pem(pem).map_err(BuildError::Tpm)?.is_none() {

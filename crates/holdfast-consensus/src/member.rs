@@ -75,7 +75,8 @@ impl NodeRecord {
     /// The stored form: a format byte, then postcard.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
-        postcard::to_extend(self, vec![FORMAT]).expect("a record of strings always encodes")
+        postcard::serialize_with_flavor(self, vec![FORMAT])
+            .expect("a record of strings always encodes")
     }
 
     /// Decodes the stored form.

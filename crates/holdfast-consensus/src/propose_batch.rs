@@ -287,7 +287,7 @@ fn response(attempt: Attempt) -> pb::ProposeResponse {
             index,
             outcome: Some(outcome),
         }) => {
-            let outcome = postcard::to_allocvec(&outcome).expect("an outcome always encodes");
+            let outcome = postcard::to_vec(&outcome).expect("an outcome always encodes");
             let outcome = outcome.into();
             Answered::Applied(pb::Applied { index, outcome })
         }

@@ -25,7 +25,8 @@ pub(crate) struct RecoveryRecord {
 
 impl RecoveryRecord {
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
-        postcard::to_extend(self, vec![FORMAT]).expect("numbers and strings always encode")
+        postcard::serialize_with_flavor(self, vec![FORMAT])
+            .expect("numbers and strings always encode")
     }
 
     fn from_bytes(bytes: &[u8]) -> Option<Self> {

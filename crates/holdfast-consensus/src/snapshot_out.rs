@@ -37,7 +37,7 @@ pub(crate) async fn send(
     let opened = link.transport.open_stream(NodeId(target)).await;
     let (mut sink, mut source) =
         opened.map_err(|error: OpenError| LinkError::NotDone(error.to_string()))?;
-    let manifest = postcard::to_allocvec(handle.header())
+    let manifest = postcard::to_vec(handle.header())
         .map_err(|_| LinkError::NotDone("the snapshot header cannot be encoded".to_owned()))?;
     let open = pb::SnapshotOpen {
         header: Some(link.header(target)),

@@ -801,19 +801,19 @@ mod tests {
             "",
             99_u64,
         );
-        let bytes = postcard::to_allocvec(&old).unwrap();
+        let bytes = postcard::to_vec(&old).unwrap();
         let entry = MountEntry::decode(1, &bytes).unwrap();
         assert_eq!((entry.path.as_str(), entry.created_ms), ("kv/", 99));
         assert_eq!(entry.token_type, MountTokenType::DefaultService);
         assert!(!entry.lockout.disabled && entry.moved_from.is_empty());
-        let again = postcard::to_allocvec(&entry).unwrap();
+        let again = postcard::to_vec(&entry).unwrap();
         assert_eq!(MountEntry::decode(2, &again).as_ref(), Some(&entry));
         // Version 2 may end before allowed_managed_keys.
         let shorter = &again[..again.len() - 8];
         assert_eq!(MountEntry::decode(2, shorter).as_ref(), Some(&entry));
         // The entry of a removed mount has no version of its own. Up to format 14, it is four bytes shorter, and a
         // release ignores the members that follow those it knows.
-        let removed = postcard::to_allocvec(&Place::Removed(Box::new(entry.clone()))).unwrap();
+        let removed = postcard::to_vec(&Place::Removed(Box::new(entry.clone()))).unwrap();
         for bytes in [
             &removed[..removed.len() - 4],
             &[&removed[..], &[0; 4]].concat(),

@@ -289,7 +289,7 @@ mod tests {
     #[test]
     fn invalid_set_is_refused() {
         let (_, set) = made(3, 2, 5);
-        let bytes = postcard::to_allocvec(&set).unwrap();
+        let bytes = postcard::to_vec(&set).unwrap();
         assert_eq!(postcard::from_bytes::<ShareSet>(&bytes).unwrap(), set);
         for damage in [
             |parts: &mut Parts| parts.threshold = 4,
@@ -299,7 +299,7 @@ mod tests {
         ] {
             let mut parts = set.0.clone();
             damage(&mut parts);
-            let bytes = postcard::to_allocvec(&parts).unwrap();
+            let bytes = postcard::to_vec(&parts).unwrap();
             assert!(postcard::from_bytes::<ShareSet>(&bytes).is_err());
         }
     }

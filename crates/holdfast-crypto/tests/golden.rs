@@ -147,7 +147,7 @@ fn golden_shares_and_set() {
         .collect();
     assert_eq!(combine(&shares[1..]).unwrap().expose(), &[0xee; 32]);
 
-    let bytes = golden("share-set.hex", &postcard::to_allocvec(&set).unwrap());
+    let bytes = golden("share-set.hex", &postcard::to_vec(&set).unwrap());
     let set: ShareSet = postcard::from_bytes(&bytes).unwrap();
     for share in &shares {
         assert_eq!(

@@ -31,7 +31,7 @@ pub(crate) struct Record {
 
 impl Record {
     fn typed(name: PlainName, value: &impl Serialize) -> Self {
-        let bytes = postcard::to_extend(value, vec![VERSION]);
+        let bytes = postcard::serialize_with_flavor(value, vec![VERSION]);
         let plaintext = Zeroizing::new(bytes.expect("plain data that postcard can encode"));
         Self { name, plaintext }
     }

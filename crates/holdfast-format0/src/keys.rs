@@ -63,7 +63,7 @@ impl SealConfig {
         let active = (&self.shares, &self.wrapped_root, wrapped_recipient);
         // No next share set, no retired ones, no automatic seals.
         let unset = [0_u8; 3];
-        postcard::to_extend(&(cluster, active, unset), vec![NEW_SEAL_CONFIG])
+        postcard::serialize_with_flavor(&(cluster, active, unset), vec![NEW_SEAL_CONFIG])
             .expect("plain data that postcard can encode")
     }
 }

@@ -77,7 +77,8 @@ impl Calendar {
     /// The value of the row.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, vec![VERSION]).expect("plain data that postcard can encode")
+        postcard::serialize_with_flavor(self, vec![VERSION])
+            .expect("plain data that postcard can encode")
     }
 
     /// The current offset: cluster time minus the date, in milliseconds.

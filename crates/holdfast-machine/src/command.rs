@@ -2,7 +2,6 @@
 
 use crate::row::Row;
 use holdfast_types::{TxnHash, TxnId};
-use postcard::ser_flavors::Size;
 use serde::{Deserialize, Serialize};
 
 /// A stored key. Its first byte is the [`crate::Space`].
@@ -65,8 +64,8 @@ impl<'a> Command<&'a [u8]> {
 impl<B: serde_bytes::Serialize> Command<B> {
     fn encode(&self) -> Vec<u8> {
         // Measured first, because a growing buffer is copied and wiped several times.
-        let size = postcard::serialize_with_flavor(self, Size::default());
-        size.and_then(|size| postcard::to_extend(self, Vec::with_capacity(size)))
+        let size = postcard::serialized_size(self);
+        size.and_then(|size| postcard::serialize_with_flavor(self, Vec::with_capacity(size)))
             .expect("a command always encodes")
     }
 }

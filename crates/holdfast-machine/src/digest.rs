@@ -113,8 +113,8 @@ impl Digest {
 
     pub(crate) fn from_bytes(bytes: &[u8; DIGEST_BYTES]) -> Self {
         let mut digest = Self::empty();
-        for (lane, pair) in digest.lanes.iter_mut().zip(bytes.chunks_exact(2)) {
-            *lane = u16::from_le_bytes([pair[0], pair[1]]);
+        for (lane, pair) in digest.lanes.iter_mut().zip(bytes.as_chunks().0) {
+            *lane = u16::from_le_bytes(*pair);
         }
         digest
     }

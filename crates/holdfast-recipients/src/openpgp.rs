@@ -10,7 +10,8 @@ use pgp::composed::{Deserializable, MessageBuilder, SignedPublicKey, SignedPubli
 use pgp::crypto::sym::SymmetricKeyAlgorithm;
 use pgp::packet::{PublicKey, PublicSubkey, Signature, SignatureType};
 use pgp::types::{KeyDetails, Tag, Timestamp};
-use rand::rngs::OsRng;
+use rand::rand_core::UnwrapErr;
+use rand::rngs::SysRng;
 
 /// A PGP key with the part of it that encrypts.
 pub(crate) struct PgpKey {
@@ -39,13 +40,17 @@ impl PgpKey {
     pub(crate) fn encrypt(&self, plaintext: &[u8]) -> Result<Vec<u8>, EncryptError> {
         // Version 1 of the encrypted container, because GnuPG 2.2 cannot read version 2.
         let mut message = MessageBuilder::from_reader("", plaintext)
-            .seipd_v1(OsRng, SymmetricKeyAlgorithm::AES256);
+            .seipd_v1(&mut UnwrapErr(SysRng), SymmetricKeyAlgorithm::AES256);
         let added = match &self.part {
-            Part::Primary(key) => message.encrypt_to_key(OsRng, key).map(|_| ()),
-            Part::Subkey(key) => message.encrypt_to_key(OsRng, key).map(|_| ()),
+            Part::Primary(key) => message
+                .encrypt_to_key(&mut UnwrapErr(SysRng), key)
+                .map(|_| ()),
+            Part::Subkey(key) => message
+                .encrypt_to_key(&mut UnwrapErr(SysRng), key)
+                .map(|_| ()),
         };
         added
-            .and_then(|()| message.to_vec(OsRng))
+            .and_then(|()| message.to_vec(&mut UnwrapErr(SysRng)))
             .map_err(|_| EncryptError)
     }
 }

@@ -25,7 +25,7 @@ pub(crate) async fn enable(cluster: &Cluster) -> Result<(), SetupError> {
 
 pub(crate) async fn run(cluster: Cluster) {
     let rng = Rng::new(cluster.setup.seed, "deleted mounts");
-    for number in 0_u64.. {
+    for number in 0..u64::MAX {
         let round = MountRound {
             cluster: &cluster,
             rng: &rng,

@@ -13,7 +13,7 @@ const PATH: &str = "cubbyhole/probe";
 /// Creates, uses and deletes policies, each with a token of its own. A round ends at the first request that fails.
 pub(crate) async fn run(cluster: Cluster) {
     let rng = Rng::new(cluster.setup.seed, "policies");
-    for number in 0_u64.. {
+    for number in 0..u64::MAX {
         tokio::time::sleep(cluster.paced(rng.number(200..1000))).await;
         round(&cluster, &rng, &format!("round-{number}")).await;
     }

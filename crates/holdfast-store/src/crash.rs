@@ -332,7 +332,7 @@ fn install_child() {
 #[test]
 fn crash_during_install_leaves_old_or_new_state() {
     let package = package();
-    let sent = postcard::to_allocvec(&package).unwrap();
+    let sent = postcard::to_vec(&package).unwrap();
     let prepare = |dir: &Path| {
         fs::write(dir.join("package"), &sent).unwrap();
         let stores = open_in(dir);

@@ -1,8 +1,4 @@
 //! Starts the database systems of Debian's packages for tests.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests fail the test that calls them"
-)]
 
 mod directory;
 mod home_made;

@@ -1,8 +1,4 @@
 //! Doubles of the HTTP APIs of other systems, for tests.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests fail the test that calls them"
-)]
 
 pub mod aws;
 pub mod azure;

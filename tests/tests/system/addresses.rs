@@ -1,8 +1,4 @@
 //! Where nodes listen, and the names under which clients can verify them.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests fail the test that calls them"
-)]
 
 use crate::members::{Keys, Machine, await_voters, holdfast, initialize, invite};
 use holdfast_tests::{Http, eventually, unsupported};

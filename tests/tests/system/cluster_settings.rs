@@ -1,8 +1,4 @@
 //! Changes that need no restart, what `operator check` says about them, and certificates under wrong clocks.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests fail the test that calls them"
-)]
 
 use crate::addresses::{await_name, is_valid_for};
 use crate::members::{Keys, Machine, await_voters, await_write, holdfast, initialize, invite};

@@ -135,10 +135,7 @@ async fn server() -> (Cluster, Killer) {
     let mut cluster = Cluster::configured(1);
     let control = cluster.dir().join("control");
     let killer = Killer::new(&control);
-    let test = std::env::current_exe().expect("a path");
-    let named = std::env::var_os("HOLDFAST_SHIM").map(std::path::PathBuf::from);
-    let library = named.unwrap_or_else(|| test.with_file_name("libholdfast_shim.so"));
-    assert!(library.exists(), "{} is missing", library.display());
+    let library = holdfast_tests::shim_library();
     cluster.node(1).variables = [("LD_PRELOAD", &library), (layout::CONTROL_ENV, &control)]
         .map(|(name, path)| (name.into(), path.into()))
         .to_vec();

@@ -1,5 +1,4 @@
 //! No `--dry-run` changes anything, beside any other flag. A test of the command tree keeps `dry_runs.txt` complete.
-#![expect(clippy::unwrap_used, reason = "a failed set-up should stop the test")]
 
 use holdfast_doubles::https::serve_plain;
 use holdfast_tests::{Cluster, binary, eventually};

@@ -1,8 +1,4 @@
 //! A cluster that grows from one machine by invitations, without prepared files. Certificates renew while it runs.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests fail the test that calls them"
-)]
 
 use holdfast_tests::{Http, Process, binary, eventually, free_port, until};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};

@@ -1,8 +1,4 @@
 //! The files in `cluster-config/monitoring/`, with real nodes and a real Prometheus.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests fail the test that calls them"
-)]
 
 use holdfast_tests::{Cluster, Process, are_installed, eventually, free_port, until};
 use serde_json::{Value, json};

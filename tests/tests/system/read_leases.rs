@@ -1,8 +1,4 @@
 //! Read leases with real processes.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests fail the test that calls them"
-)]
 
 use holdfast_tests::{Cluster, Http, Response, binary, eventually, until};
 use serde_json::{Value, json};

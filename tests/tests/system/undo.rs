@@ -1,5 +1,4 @@
 //! Brings mounts and policies back with the CLI, while the cluster serves.
-#![expect(clippy::unwrap_used, reason = "a failed set-up should stop the test")]
 
 use crate::database_servers::DatabaseServer;
 use crate::everything;

@@ -25,9 +25,9 @@ pub(super) fn find_library() -> anyhow::Result<PathBuf> {
         return Ok(path);
     }
     let program = std::env::current_exe().context("finding this program")?;
-    // Programs are in cargo's target directory, tests in `deps` below it. The library may be in either.
-    for dir in ["", "deps", ".."] {
-        let path = program.with_file_name(dir).join(LIBRARY);
+    // Programs are in cargo's target directory, and tests in `build/PACKAGE/HASH/out` below it.
+    for dir in program.ancestors().skip(1).step_by(4).take(2) {
+        let path = dir.join(LIBRARY);
         if path.is_file() {
             return Ok(path);
         }

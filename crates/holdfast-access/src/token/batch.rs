@@ -26,7 +26,8 @@ pub(super) fn create(txn: &mut Txn, record: TokenRecord) -> Result<Created, Refu
     if !valid {
         return Err(Refusal::Denied);
     }
-    let plain = postcard::to_extend(&record, vec![TokenRecord::VERSION]).map(Zeroizing::new);
+    let plain =
+        postcard::serialize_with_flavor(&record, vec![TokenRecord::VERSION]).map(Zeroizing::new);
     let plain = plain.map_err(|_| Refusal::Internal("token cannot be encoded"))?;
     let ciphertext = txn.encrypt_for_client(&plain)?;
     let token = Zeroizing::new(format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(ciphertext)));

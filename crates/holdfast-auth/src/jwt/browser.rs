@@ -156,7 +156,7 @@ fn keyed(ctx: &Context<'_>, purpose: &[u8; 8], text: &[u8]) -> [u8; 32] {
 
 impl Attempt {
     fn encoded(&self) -> Vec<u8> {
-        postcard::to_stdvec(self).expect("plain data can be encoded")
+        postcard::to_vec(self).expect("plain data can be encoded")
     }
 
     fn state(&self, ctx: &Context<'_>) -> String {

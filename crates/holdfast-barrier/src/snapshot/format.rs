@@ -104,7 +104,7 @@ impl SnapshotHeader {
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        let mut bytes = postcard::to_allocvec(self).expect("plain data that postcard can encode");
+        let mut bytes = postcard::to_vec(self).expect("plain data that postcard can encode");
         if self.layout() == 2 {
             bytes.extend(self.format.to_be_bytes());
             bytes.extend(self.instance);

@@ -129,7 +129,7 @@ impl Mark {
     }
 
     fn encode(&self) -> Vec<u8> {
-        let bytes = postcard::to_extend(self, vec![MARK_VERSION]);
+        let bytes = postcard::serialize_with_flavor(self, vec![MARK_VERSION]);
         let mut bytes = bytes.expect("plain data that postcard can encode");
         bytes.extend(self.cluster.iter().flat_map(|cluster| cluster.0));
         bytes

@@ -60,8 +60,8 @@ pub(crate) struct Needs {
 /// Encodes a value in the oldest version that holds it.
 pub(crate) fn encode<T: Stored>(value: &T) -> (Zeroizing<Vec<u8>>, Option<Needs>) {
     let start = vec![T::VERSION];
-    let bytes =
-        postcard::to_extend(value, start).expect("values are plain data that postcard can encode");
+    let bytes = postcard::serialize_with_flavor(value, start)
+        .expect("values are plain data that postcard can encode");
     let mut bytes = Zeroizing::new(bytes);
     for Appended { format, members } in T::APPENDED.iter().rev().copied() {
         if let Some(field) = members::first_set(value, members) {

@@ -72,7 +72,7 @@ pub fn split<R: CryptoRng>(
 /// Evaluates the polynomials at `x` with Horner's method.
 fn point(key: &SecretKey, coefficients: &[u8], x: u8) -> SecretKey {
     SecretKey::fill_with(|y| {
-        for row in coefficients.chunks_exact(KEY_LEN).rev() {
+        for row in coefficients.as_chunks::<KEY_LEN>().0.iter().rev() {
             for (y, coefficient) in y.iter_mut().zip(row) {
                 *y = mul(*y, x) ^ coefficient;
             }

@@ -570,7 +570,10 @@ pub(super) const HELD: ListHeld = |ctx, scan| {
             // Only the password, so that a connection that shares it is recognized.
             has_password.then(|| password_in(url).unwrap_or(url)),
             Some(&*connection.private_key),
-            Some(&*connection.plugin_settings).filter(|_| connection.password.is_empty()),
+            connection
+                .password
+                .is_empty()
+                .then_some(&*connection.plugin_settings),
         ];
         let password = HeldSecret::connection(&path, [&connection.password]);
         let others = HeldSecret::connection(path, others.into_iter().flatten());

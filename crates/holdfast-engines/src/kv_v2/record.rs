@@ -295,7 +295,7 @@ mod tests {
     fn record_of_an_earlier_release_is_read() {
         let mut secret = SecretRecord::new(7);
         secret.written_by = WrittenBy::Destroy;
-        let bytes = postcard::to_allocvec(&secret).unwrap();
+        let bytes = postcard::to_vec(&secret).unwrap();
         let read = |bytes| SecretRecord::decode(2, bytes).unwrap().written_by;
         assert_eq!(read(&bytes), WrittenBy::Destroy);
         // The barrier adds the zero for `authors`.
@@ -322,7 +322,7 @@ mod tests {
         for _ in 0..VERSIONS_MAX {
             secret.add(now_ms, Deletion::Done(now_ms), u32::MAX);
         }
-        let bytes = postcard::to_allocvec(&secret).unwrap().len();
+        let bytes = postcard::to_vec(&secret).unwrap().len();
         assert!(bytes < holdfast_types::limits::RECORD_PLAINTEXT_BYTES_MAX * 3 / 4);
     }
 

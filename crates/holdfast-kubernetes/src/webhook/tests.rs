@@ -176,15 +176,21 @@ async fn request_in_flight_is_answered_after_the_stop() {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpStream;
 
-    let _first_wins = rustls::crypto::aws_lc_rs::default_provider().install_default();
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let own = rcgen::generate_simple_self_signed(["a".to_owned()]).unwrap();
     let key = own.signing_key.serialize_der().try_into().unwrap();
-    let server = rustls::ServerConfig::builder().with_no_client_auth();
+    let server = rustls::ServerConfig::builder_with_provider(provider.clone())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth();
     let server = server.with_single_cert(vec![own.cert.der().clone()], key);
     let (_keeper, tls) = tokio::sync::watch::channel(server.unwrap().into());
     let mut roots = rustls::RootCertStore::empty();
     roots.add(own.cert.der().clone()).unwrap();
-    let client = rustls::ClientConfig::builder().with_root_certificates(roots);
+    let client = rustls::ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots);
     let client = tokio_rustls::TlsConnector::from(Arc::new(client.with_no_client_auth()));
     let address = std::net::TcpListener::bind("127.0.0.1:0")
         .and_then(|free| free.local_addr())

@@ -107,7 +107,8 @@ impl OutcomeIndex {
             row = batch.take(table, &key)?;
         }
         let row = row.unwrap_or_else(|| encode_row(new.index, &[]));
-        let row = postcard::to_extend(new, row).expect("an outcome can always be serialized");
+        let row =
+            postcard::serialize_with_flavor(new, row).expect("an outcome can always be serialized");
         batch.put(key.to_vec(), row);
         self.0.write().insert(new.id, slot);
         Ok(())

@@ -55,7 +55,7 @@ pub(super) fn store(
     if let Some(oldest) = number.checked_sub(DEDUPE_ENTRIES) {
         take(table, batch, oldest)?;
     }
-    let value = postcard::to_allocvec(&new.outcome).expect("an outcome can always be serialized");
+    let value = postcard::to_vec(&new.outcome).expect("an outcome can always be serialized");
     batch.put(outcome_key(new.id), encode_row(new.index, &value));
     batch.put(slot_key(number), encode_row(new.index, &new.id.0));
     Ok(())

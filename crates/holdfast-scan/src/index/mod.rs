@@ -166,7 +166,7 @@ impl Index {
             .try_into()
             .map_err(|_| IndexError::Malformed)?;
         let mut filter = vec![0; 1 << (FILTER_BITS - u64::BITS.ilog2())];
-        for slot in decode(&stored.filter)?.chunks_exact(3) {
+        for slot in decode(&stored.filter)?.as_chunks::<3>().0 {
             let slot = slot
                 .iter()
                 .fold(0, |slot, byte| slot << 8 | u32::from(*byte));

@@ -163,7 +163,7 @@ impl SnapshotDir {
         if !header.is_well_formed() {
             return Err(ReceiveError::Header);
         }
-        let encoded = postcard::to_allocvec(&header).map_err(|_| ReceiveError::Header)?;
+        let encoded = postcard::to_vec(&header).map_err(|_| ReceiveError::Header)?;
         let name = format!("{INCOMING}{}", blake3::hash(&encoded).to_hex());
         let mut receiving = snapshots.receiving.lock();
         if !receiving.insert(name.clone()) {

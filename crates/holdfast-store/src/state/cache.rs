@@ -21,8 +21,6 @@ const BYTES_MAX: usize = 48 << 20;
 const OVERHEAD_BYTES: usize = 128;
 /// Each part has its own lock.
 const PARTS: usize = 16;
-/// Expected size of an entry with its key.
-const ENTRY_BYTES: usize = 512;
 /// Maximum size of a cached row in bytes. Larger rows are read from RocksDB.
 const ROW_BYTES_MAX: usize = 16 << 10;
 
@@ -57,7 +55,7 @@ pub(crate) struct RowCache {
 impl RowCache {
     pub(crate) fn new() -> Self {
         let bytes = BYTES_MAX / PARTS;
-        let part = || Cache::with_weighter(bytes / ENTRY_BYTES, bytes as u64, ByBytes);
+        let part = || Cache::with_weighter(bytes as u64, ByBytes);
         Self {
             parts: (0..PARTS).map(|_| RwLock::new(part())).collect(),
             written: AtomicU64::new(0),

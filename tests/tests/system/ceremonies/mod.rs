@@ -1,8 +1,4 @@
 //! Key ceremonies and key rotations on real clusters.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests fail the test that calls them"
-)]
 
 mod compromise;
 mod custody;

@@ -1,9 +1,5 @@
 //! What operators diagnose and configure a node with: its log, `monitor`, `debug`, environment variables and
 //! `server --check`.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests fail the test that calls them"
-)]
 
 mod together;
 

@@ -1,7 +1,5 @@
 //! Continuous backup with the client program, in a directory and in SeaweedFS.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests")]
-
 use crate::recover::recover;
 use holdfast_tests::{Cluster, Seaweed, client_program, eventually, until};
 use serde_json::{Value as Json, json};

@@ -1,7 +1,5 @@
 //! One suite for every kind of destination, and what a restore does when a bucket has lost or hidden files.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests")]
-
 use super::continuous::{SCHEDULE, assert_refused, put, recovered, status, value};
 use holdfast_doubles::buckets::{BucketDouble, error};
 use holdfast_tests::{Azurite, Cluster, Seaweed, binary, client_program, eventually};

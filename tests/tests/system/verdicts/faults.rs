@@ -21,10 +21,7 @@ impl Shim {
     }
 
     pub(crate) fn variables(&self) -> Vec<(OsString, OsString)> {
-        let built = std::env::current_exe()
-            .unwrap()
-            .with_file_name("libholdfast_shim.so");
-        let library = std::env::var_os("HOLDFAST_SHIM").unwrap_or_else(|| built.into());
+        let library = holdfast_tests::shim_library().into();
         vec![
             ("LD_PRELOAD".into(), library),
             (layout::CONTROL_ENV.into(), self.0.path().into()),

@@ -1,9 +1,5 @@
 //! Sees `operator check`, `can-stop` and the alerts fail on real nodes. States that take hours to arise are in the tests
 //! of `holdfast-request`.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests fail the test that calls them"
-)]
 
 mod after_restore;
 pub(crate) mod deployments;

@@ -98,11 +98,13 @@ async fn start(client: &mut Stream) -> io::Result<Result<Start, Vec<u8>>> {
             }
             _ if code >> 16 == 3 => {
                 let texts: Vec<&[u8]> = rest.split(|byte| *byte == 0).collect();
-                let settings = texts.chunks_exact(2).filter_map(|pair| match pair {
-                    [name, value] if !name.is_empty() => Some((name.to_vec(), value.to_vec())),
-                    _ => None,
-                });
-                let settings = settings.collect();
+                let settings = texts
+                    .as_chunks()
+                    .0
+                    .iter()
+                    .filter(|[name, _]| !name.is_empty())
+                    .map(|[name, value]| (name.to_vec(), value.to_vec()))
+                    .collect();
                 return Ok(Ok(Start {
                     version: code,
                     settings,

@@ -99,7 +99,7 @@ impl SegmentKey {
 }
 
 pub(super) fn append(value: &impl Serialize, to: Vec<u8>) -> Vec<u8> {
-    postcard::to_io(value, to).expect("plain data that postcard can encode")
+    postcard::serialize_with_flavor(value, to).expect("plain data that postcard can encode")
 }
 
 pub(super) fn next_link(link: &[u8; 32], transaction: &[u8]) -> [u8; 32] {

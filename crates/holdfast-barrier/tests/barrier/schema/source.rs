@@ -69,8 +69,7 @@ impl Source {
             for item in items {
                 let Item::Impl(block) = item else { continue };
                 let name = |path: &syn::Path| path.segments.last().unwrap().ident.to_string();
-                if let (Some((_, implemented, _)), Type::Path(own)) =
-                    (&block.trait_, &*block.self_ty)
+                if let (Some((implemented, _)), Type::Path(own)) = (&block.trait_, &*block.self_ty)
                     && name(implemented) == "Stored"
                 {
                     let path = [module.clone(), vec![name(&own.path)]].concat();

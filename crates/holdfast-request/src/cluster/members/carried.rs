@@ -76,9 +76,8 @@ pub(crate) fn collect(txn: &mut Txn) -> Result<Zeroizing<Vec<u8>>, TxnError> {
         next_id: invitations::next_id(txn)?,
         plans: plans::load(txn)?,
     };
-    let mut bytes = Zeroizing::new(
-        postcard::to_allocvec(&carried).expect("plain data that postcard can encode"),
-    );
+    let mut bytes =
+        Zeroizing::new(postcard::to_vec(&carried).expect("plain data that postcard can encode"));
     if txn.supports(FormatGate::TRUST_ROTATION)? {
         let keys: CarriedKeys = (
             CaRotation::load(txn)?,
@@ -86,8 +85,7 @@ pub(crate) fn collect(txn: &mut Txn) -> Result<Zeroizing<Vec<u8>>, TxnError> {
             txn.keys_before_restore()?,
         );
         bytes.extend(
-            postcard::to_allocvec(&(KEYS_FOLLOW, keys))
-                .expect("plain data that postcard can encode"),
+            postcard::to_vec(&(KEYS_FOLLOW, keys)).expect("plain data that postcard can encode"),
         );
     }
     let (comparison, facts) =
@@ -95,7 +93,7 @@ pub(crate) fn collect(txn: &mut Txn) -> Result<Zeroizing<Vec<u8>>, TxnError> {
     if txn.supports(FormatGate::CARRIED_PROMISES)? {
         // A state with unreadable schedules must still be replaceable.
         let fits = |all: &CarriedSchedules| {
-            postcard::to_allocvec(all).is_ok_and(|bytes| bytes.len() <= SCHEDULES_BYTES_MAX)
+            postcard::to_vec(all).is_ok_and(|bytes| bytes.len() <= SCHEDULES_BYTES_MAX)
         };
         let schedules = CarriedSchedules::collect(txn).ok().filter(fits);
         if schedules.is_none() {
@@ -103,7 +101,7 @@ pub(crate) fn collect(txn: &mut Txn) -> Result<Zeroizing<Vec<u8>>, TxnError> {
         }
         let promises: CarriedPromises = (txn.cluster_fingerprint()?, schedules, facts);
         bytes.extend(
-            postcard::to_allocvec(&(PROMISES_FOLLOW, promises))
+            postcard::to_vec(&(PROMISES_FOLLOW, promises))
                 .expect("plain data that postcard can encode"),
         );
     }

@@ -240,7 +240,7 @@ async fn admit(
             None
         }
         // An earlier request has added it. Otherwise it needs another id and an empty store.
-        Err(MemberChangeError::Refused(why)) => Some(why).filter(|_| !is_member()),
+        Err(MemberChangeError::Refused(why)) => (!is_member()).then_some(why),
         Err(why) => Err(Refusal::Unavailable(format!(
             "the leader does not reach the new node at {}, or is busy ({why}); allow UDP to this port from all members",
             guest.peer_addr

@@ -114,7 +114,7 @@ impl CarriedComparison {
             // The cluster has served meanwhile.
             _ => Some(before.now_ms()),
         };
-        let encoded = postcard::to_allocvec(&(list, unknown_after_ms));
+        let encoded = postcard::to_vec(&(list, unknown_after_ms));
         Ok((encoded.expect("plain data that postcard can encode"), facts))
     }
 

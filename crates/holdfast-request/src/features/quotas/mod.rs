@@ -625,12 +625,12 @@ mod tests {
             true,
             false,
         );
-        let bytes = postcard::to_allocvec(&old).unwrap();
+        let bytes = postcard::to_vec(&old).unwrap();
         let quotas = Quotas::decode(1, &bytes).unwrap();
         let known: Vec<_> = quotas.rates.iter().map(|quota| quota.inheritable).collect();
         assert_eq!(known, [true, false]);
         assert!(quotas.leases[0].scope == Scope::Namespace && quotas.headers);
-        let again = postcard::to_allocvec(&quotas).unwrap();
+        let again = postcard::to_vec(&quotas).unwrap();
         assert!(Quotas::decode(Quotas::VERSION, &again).unwrap() == quotas);
     }
 

@@ -54,11 +54,11 @@ pub(crate) fn file(
 
 /// Whether webpki accepts a server with this chain.
 pub(crate) fn accepts(root: &str, leaf: &str, chain: &str, name: &'static str) -> bool {
-    drop(rustls::crypto::aws_lc_rs::default_provider().install_default());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let der = |text: &str| CertificateDer::from_pem_slice(text.as_bytes()).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(der(root)).unwrap();
-    let verifier = WebPkiServerVerifier::builder(Arc::new(roots))
+    let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider)
         .build()
         .unwrap();
     let name = ServerName::try_from(name).unwrap();

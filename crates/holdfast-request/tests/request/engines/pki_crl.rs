@@ -28,7 +28,7 @@ async fn expired_revocations_hide_no_others() {
         for at in 0..4_000 {
             let serial = format!("01:{batch:02x}:{:02x}:{:02x}", at / 256, at % 256);
             let not_after_s = if at < 20 { u32::MAX } else { 0 };
-            let record = postcard::to_allocvec(&(1_u8, "deleted", 0_u64, not_after_s)).unwrap();
+            let record = postcard::to_vec(&(1_u8, "deleted", 0_u64, not_after_s)).unwrap();
             let name = root.clone().with_all(["revoked", "deleted", &serial]);
             txn.put(&name, record.into()).unwrap();
         }

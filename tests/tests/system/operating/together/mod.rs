@@ -1,10 +1,6 @@
 //! An operator's procedures from the manual, interleaved on one cluster whose applications keep running.
 //!
 //! `HOLDFAST_ORDERS=2..20` runs other orders.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests fail the test that calls them"
-)]
 
 mod applications;
 mod site;

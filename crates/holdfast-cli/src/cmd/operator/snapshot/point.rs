@@ -28,7 +28,7 @@ const SKIPPED_MAX: usize = 3;
 /// Why a bundle could not be made.
 enum BundleFailure {
     /// This file of the base cannot be used, so an earlier base may do.
-    Base(String, Failure),
+    Base(String, Box<Failure>),
     Other(Failure),
 }
 
@@ -64,7 +64,7 @@ pub(super) async fn checked(
                 return Ok((file, snapshot));
             }
             Err(BundleFailure::Other(failure)) => return Err(failure),
-            Err(BundleFailure::Base(path, failure)) => (path, failure),
+            Err(BundleFailure::Base(path, failure)) => (path, *failure),
         };
         if location.fall_back(&path) {
             continue;
@@ -208,7 +208,9 @@ async fn fetch(
                 .with_hint(HINT)
         };
         let framed = match segment.and_then(|segment| bundle.add(name, &segment).map_err(refused)) {
-            Err(failure) if name.is_anchor() => return Err(BundleFailure::Base(path, failure)),
+            Err(failure) if name.is_anchor() => {
+                return Err(BundleFailure::Base(path, Box::new(failure)));
+            }
             framed => framed?,
         };
         file.write_all(&framed).map_err(not_stored)?;
@@ -218,7 +220,7 @@ async fn fetch(
     file.write_all(&BundleWriter::BEFORE_BASE)
         .map_err(not_stored)?;
     let (url, of_base) = (location.url(&plan.base), |failure| {
-        BundleFailure::Base(plan.base.clone(), failure)
+        BundleFailure::Base(plan.base.clone(), Box::new(failure))
     });
     location
         .copy(&plan.base, &mut file)
