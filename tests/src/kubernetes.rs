@@ -43,7 +43,7 @@ impl Kubernetes {
         let write = |name: &str, text: &str| std::fs::write(path(name), text).expect("a file");
         write("api.pem", &ca_pem);
         write("api.key", &made.signing_key.serialize_pem());
-        let accounts = KeyPair::generate().expect("a key");
+        let accounts = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         write("accounts.key", &accounts.serialize_pem());
         write("accounts.pub", &accounts.public_key_pem());
         write("tokens.csv", &format!("{ADMIN},admin,1,\"system:masters\""));

@@ -117,7 +117,9 @@ impl Key {
                     Error::invalid(format!("{} is not a key: remove it", path.display()))
                 })?)
             }
-            (false, _) => Self::File(KeyPair::generate().map_err(cannot_make)?),
+            (false, _) => {
+                Self::File(KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(cannot_make)?)
+            }
         };
         write(path, key.pem().as_bytes())?;
         Ok(key)

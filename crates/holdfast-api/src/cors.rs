@@ -48,7 +48,7 @@ fn preflight(cors: &Cors, request: &Request<Body>) -> Response<Body> {
     );
     headers.insert(ACCESS_CONTROL_MAX_AGE, CACHE_S.into());
     let allowed = format!("{},X-Vault-Namespace", cors.headers().join(","));
-    if let Ok(allowed) = HeaderValue::from_str(&allowed) {
+    if let Ok(allowed) = HeaderValue::from_bytes(allowed.as_bytes()) {
         headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, allowed);
     }
     response

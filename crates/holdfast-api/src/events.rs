@@ -93,7 +93,8 @@ pub(crate) fn begin(
     let mut headers = HeaderMap::new();
     headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
     headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
-    let accept = HeaderValue::from_str(&accept).map_err(|_| Refusal::Internal("handshake"))?;
+    let accept =
+        HeaderValue::from_bytes(accept.as_bytes()).map_err(|_| Refusal::Internal("handshake"))?;
     headers.insert("sec-websocket-accept", accept);
     *response.headers_mut() = headers;
     Ok(response)

@@ -63,7 +63,9 @@ pub(crate) fn basic(headers: &HeaderMap) -> Option<(String, String)> {
 pub(crate) fn with_url(parts: &Parts, origin: &Origin) -> HeaderMap {
     let mut headers = parts.headers.clone();
     let authority = parts.uri.authority();
-    if let Some(host) = authority.and_then(|host| HeaderValue::from_str(host.as_str()).ok()) {
+    if let Some(host) =
+        authority.and_then(|host| HeaderValue::from_bytes(host.as_str().as_bytes()).ok())
+    {
         headers.entry(HOST).or_insert(host);
     }
     let scheme = if origin.tls { "https" } else { "http" };

@@ -126,7 +126,10 @@ fn refused(refusal: &Refusal, version: Version) -> Response<Body> {
 pub(crate) fn append_headers(headers: &mut HeaderMap, custom: &UiHeaders) {
     for (name, value) in custom.sent() {
         // Both were validated when they were written.
-        if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::try_from(value)) {
+        if let (Ok(name), Ok(value)) = (
+            HeaderName::try_from(name),
+            HeaderValue::from_bytes(value.as_bytes()),
+        ) {
             headers.append(name, value);
         }
     }

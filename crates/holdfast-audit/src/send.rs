@@ -225,7 +225,7 @@ async fn post(client: &reqwest::Client, to: &Endpoint, lines: &[u8]) -> Result<(
         .header(CONTENT_TYPE, "application/x-ndjson")
         .body(lines.to_vec());
     if !authorization.is_empty() {
-        let mut value = HeaderValue::from_str(authorization).map_err(Error::other)?;
+        let mut value = HeaderValue::from_bytes(authorization.as_bytes()).map_err(Error::other)?;
         value.set_sensitive(true);
         request = request.header(AUTHORIZATION, value);
     }

@@ -349,7 +349,8 @@ impl ClientBuilder {
         let mut inline_login = HeaderMap::new();
         for (name, value) in self.inline_login {
             let name = HeaderName::try_from(name).map_err(|_| BuildError::Login)?;
-            let mut value = HeaderValue::try_from(value).map_err(|_| BuildError::Login)?;
+            let mut value =
+                HeaderValue::from_bytes(value.as_bytes()).map_err(|_| BuildError::Login)?;
             value.set_sensitive(true);
             inline_login.insert(name, value);
         }

@@ -147,12 +147,11 @@ pub(crate) fn own_headers(client: &Client) -> Result<HeaderMap, CallError> {
     let mut headers = HeaderMap::new();
     for (name, value) in &client.shared.headers {
         let header = HeaderName::try_from(name).ok();
-        let (name, value) =
-            header
-                .zip(HeaderValue::try_from(value).ok())
-                .ok_or(CallError::InvalidRequest(
-                    "a header has characters that are not allowed",
-                ))?;
+        let (name, value) = header
+            .zip(HeaderValue::from_bytes(value.as_bytes()).ok())
+            .ok_or(CallError::InvalidRequest(
+                "a header has characters that are not allowed",
+            ))?;
         headers.append(name, value);
     }
     headers.insert(
@@ -176,20 +175,20 @@ pub(crate) fn headers(
     }
     headers.extend((*client.inline_login).clone());
     if let Some(token) = token.filter(|token| !token.is_empty()) {
-        let mut value = HeaderValue::from_str(token.expose()).map_err(|_| {
+        let mut value = HeaderValue::from_bytes(token.expose().as_bytes()).map_err(|_| {
             CallError::InvalidRequest("the token has characters that are not allowed")
         })?;
         value.set_sensitive(true);
         headers.insert(HeaderName::from_static("x-vault-token"), value);
     }
     if !client.namespace.is_empty() {
-        let value = HeaderValue::from_str(&client.namespace).map_err(|_| {
+        let value = HeaderValue::from_bytes(client.namespace.as_bytes()).map_err(|_| {
             CallError::InvalidRequest("the namespace has characters that are not allowed")
         })?;
         headers.insert(HeaderName::from_static("x-vault-namespace"), value);
     }
     for code in &client.mfa {
-        let mut value = HeaderValue::from_str(code).map_err(|_| {
+        let mut value = HeaderValue::from_bytes(code.as_bytes()).map_err(|_| {
             CallError::InvalidRequest("an MFA code has characters that are not allowed")
         })?;
         value.set_sensitive(true);
@@ -197,12 +196,12 @@ pub(crate) fn headers(
     }
     // Answers that a client needs for its next request are never wrapped.
     if !client.wrap_ttl.is_empty() && !request.path.starts_with("sys/internal/") {
-        let value = HeaderValue::from_str(&client.wrap_ttl)
+        let value = HeaderValue::from_bytes(client.wrap_ttl.as_bytes())
             .map_err(|_| CallError::InvalidRequest("the time to wrap answers for is malformed"))?;
         headers.insert(HeaderName::from_static("x-vault-wrap-ttl"), value);
     }
     if let Some(value) = request.consistency.unwrap_or(client.consistency).header() {
-        let value = HeaderValue::from_str(&value)
+        let value = HeaderValue::from_bytes(value.as_bytes())
             .map_err(|_| CallError::InvalidRequest("the consistency"))?;
         headers.insert(HeaderName::from_static("x-holdfast-consistency"), value);
     }
@@ -355,10 +354,22 @@ mod tests {
     use super::*;
 
     #[test]
+    fn headers_can_have_text_that_is_not_ascii() {
+        let client = Client::builder()
+            .addr("http://127.0.0.1:1")
+            .header("x-team", "café")
+            .build()
+            .unwrap();
+        let sent = headers(&client.with_namespace("équipe"), &Request::get("a"), None).unwrap();
+        assert_eq!(sent["x-vault-namespace"].as_bytes(), "équipe".as_bytes());
+        assert_eq!(sent["x-team"].as_bytes(), "café".as_bytes());
+    }
+
+    #[test]
     fn redirect_never_leaves_tls() {
         let headers = |to: &str| {
             let mut headers = HeaderMap::new();
-            headers.insert(LOCATION, HeaderValue::from_str(to).unwrap());
+            headers.insert(LOCATION, HeaderValue::from_bytes(to.as_bytes()).unwrap());
             headers
         };
         let tls = Url::parse("https://a:8200/v1/x").unwrap();

@@ -147,7 +147,7 @@ async fn send(call: Call, is_metadata: bool) -> Result<(u16, Vec<u8>), String> {
     let client = client(call.url.starts_with("https:"), is_metadata).map_err(cause)?;
     let mut request = client.request(call.method, call.url).body(call.body);
     for (name, value) in call.headers {
-        request = request.header(name, value);
+        request = request.header(name, value.as_bytes());
     }
     let mut answer = request.send().await.map_err(cause)?;
     let mut body = Vec::new();

@@ -133,7 +133,10 @@ impl Links {
         let mut http = request.to_http("").ok()?.map(Bytes::from);
         let headers = http.headers_mut();
         for (name, value) in &self.connection.headers {
-            headers.append(HeaderName::try_from(name).ok()?, value.parse().ok()?);
+            headers.append(
+                HeaderName::try_from(name).ok()?,
+                value.as_bytes().try_into().ok()?,
+            );
         }
         if request.token.is_some() && request.path != "auth/token/lookup-self" {
             headers.insert("x-vault-namespace", HeaderValue::from_static(NAMESPACE));

@@ -54,7 +54,7 @@ mod tests {
     fn is_accepted(version: Version, hosts: &[&str]) -> bool {
         let mut request = Request::builder().version(version);
         for host in hosts {
-            request = request.header(HOST, *host);
+            request = request.header(HOST, host.as_bytes());
         }
         check_host(&request.body(()).unwrap()).is_ok()
     }

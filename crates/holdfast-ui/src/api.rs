@@ -195,11 +195,11 @@ impl<'a> Ask<'a> {
             ("x-vault-namespace", client.namespace),
         ] {
             if !value.is_empty() {
-                request = request.header(name, HeaderValue::from_str(value).ok()?);
+                request = request.header(name, HeaderValue::from_bytes(value.as_bytes()).ok()?);
             }
         }
         for (name, value) in self.headers {
-            request = request.header(name, value);
+            request = request.header(name, value.as_bytes());
         }
         let body = match self.body {
             Some(body) => {
@@ -276,7 +276,7 @@ impl<'a> Client<'a> {
             return Ok(Answer::Json(body));
         }
         let mut reply = of_type("application/octet-stream", Bytes::new());
-        let saved = HeaderValue::from_str(&format!("attachment; filename=\"{name}\""));
+        let saved = HeaderValue::from_bytes(format!("attachment; filename=\"{name}\"").as_bytes());
         let saved = saved.unwrap_or(HeaderValue::from_static("attachment"));
         reply.headers_mut().insert(CONTENT_DISPOSITION, saved);
         reply.extensions_mut().insert(Download);

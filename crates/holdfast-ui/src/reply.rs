@@ -62,14 +62,15 @@ pub(crate) fn json(value: &Json) -> Reply {
 pub(crate) fn redirect(to: &str) -> Reply {
     let mut reply = Response::new(Bytes::new());
     *reply.status_mut() = StatusCode::SEE_OTHER;
-    let to = HeaderValue::from_str(to).unwrap_or(HeaderValue::from_static(crate::ROOT));
+    let to =
+        HeaderValue::from_bytes(to.as_bytes()).unwrap_or(HeaderValue::from_static(crate::ROOT));
     reply.headers_mut().insert(LOCATION, to);
     reply
 }
 
 /// Adds a cookie. One that is no valid header is left out, and the browser is then not signed in.
 pub(crate) fn with_cookie(mut reply: Reply, cookie: &str) -> Reply {
-    if let Ok(cookie) = HeaderValue::from_str(cookie) {
+    if let Ok(cookie) = HeaderValue::from_bytes(cookie.as_bytes()) {
         reply.headers_mut().append(SET_COOKIE, cookie);
     }
     reply

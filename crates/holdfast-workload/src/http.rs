@@ -91,8 +91,8 @@ impl Request {
         };
         let mut builder = http::Request::builder().method(method).uri(url);
         if let Some(token) = &self.token {
-            let mut value =
-                HeaderValue::from_str(token.expose()).unwrap_or(HeaderValue::from_static(""));
+            let mut value = HeaderValue::from_bytes(token.expose().as_bytes())
+                .unwrap_or(HeaderValue::from_static(""));
             value.set_sensitive(true);
             builder = builder.header("x-vault-token", value);
         }

@@ -155,7 +155,8 @@ impl Api {
             }
         };
         let value = Zeroizing::new(value);
-        let (Ok(name), Ok(mut header)) = (name.parse(), HeaderValue::from_str(&value)) else {
+        let (Ok(name), Ok(mut header)) = (name.parse(), HeaderValue::from_bytes(value.as_bytes()))
+        else {
             let text = format!("the value at {path} or the name {name} cannot be a header");
             return Err(Error::invalid(text));
         };
@@ -331,7 +332,7 @@ impl Api {
         // A path with two slashes at its beginning is another server.
         let inside = inside.filter(|path| !path.starts_with('/'));
         let shown = inside.map_or_else(|| to.to_string(), |path| format!("/{path}"));
-        HeaderValue::from_str(&shown).ok()
+        HeaderValue::from_bytes(shown.as_bytes()).ok()
     }
 }
 

@@ -103,7 +103,7 @@ fn response_headers(listener: &mut Block) -> Result<BTreeMap<String, HeaderMap>,
         let is_status =
             status == "default" || status.replace("xx", "00").parse::<StatusCode>().is_ok();
         for key in block.keys() {
-            let value = HeaderValue::try_from(block.names(&key)?.join("; "));
+            let value = HeaderValue::from_bytes(block.names(&key)?.join("; ").as_bytes());
             let name = HeaderName::try_from(&key).ok().filter(|name| {
                 let reserved = ["x-vault-", "content-length", "transfer-encoding"];
                 !reserved.iter().any(|it| name.as_str().starts_with(it))

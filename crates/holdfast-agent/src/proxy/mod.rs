@@ -388,7 +388,7 @@ fn is_local_host(host: &HeaderValue) -> bool {
 }
 
 fn set_token(headers: &mut HeaderMap, token: &Token) {
-    if let Ok(mut token) = HeaderValue::from_str(token.expose()) {
+    if let Ok(mut token) = HeaderValue::from_bytes(token.expose().as_bytes()) {
         token.set_sensitive(true);
         headers.remove("authorization");
         headers.insert(TOKEN, token);

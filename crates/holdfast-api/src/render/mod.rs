@@ -122,8 +122,8 @@ fn success(reply: &Reply, answer: &Answer) -> Rendered {
                 text("text").unwrap_or_default().as_bytes().to_vec()
             };
             let kind = text("content_type").unwrap_or("text/plain; charset=utf-8");
-            rendered.kind =
-                HeaderValue::from_str(kind).unwrap_or(HeaderValue::from_static("text/plain"));
+            rendered.kind = HeaderValue::from_bytes(kind.as_bytes())
+                .unwrap_or(HeaderValue::from_static("text/plain"));
         }
     }
     rendered
@@ -170,7 +170,7 @@ fn finish(rendered: Rendered) -> Response<Bytes> {
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert(CONTENT_SECURITY_POLICY, CONTENT_POLICY);
     for (name, value) in rendered.headers {
-        if let Ok(value) = HeaderValue::from_str(&value) {
+        if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
             headers.insert(name, value);
         }
     }
@@ -179,7 +179,7 @@ fn finish(rendered: Rendered) -> Response<Bytes> {
     }
     if let Some(value) = rendered
         .index
-        .and_then(|index| HeaderValue::from_str(&index::encode(index)).ok())
+        .and_then(|index| HeaderValue::from_bytes(index::encode(index).as_bytes()).ok())
     {
         headers.insert("x-vault-index", value);
     }

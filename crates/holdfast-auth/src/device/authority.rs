@@ -117,7 +117,7 @@ pub(super) fn show_server(ctx: &mut Context<'_>, call: &Call) -> Result<Reply, R
 
 impl Authority {
     fn new(now: OffsetDateTime) -> Result<Self, rcgen::Error> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let mut params = CertificateParams::default();
         // Tells authorities apart in lists and error messages.
         let id = super::hex(&params.key_identifier(&key)[..4]);

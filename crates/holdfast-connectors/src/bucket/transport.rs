@@ -368,7 +368,7 @@ fn is_temporary(error: &BucketError) -> bool {
 }
 
 fn header(text: &str) -> Result<HeaderValue, BucketError> {
-    HeaderValue::from_str(text).or(Err(http::Error::Header.into()))
+    HeaderValue::from_bytes(text.as_bytes()).or(Err(http::Error::Header.into()))
 }
 
 /// The first line of a text of the store.

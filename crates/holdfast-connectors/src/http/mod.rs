@@ -506,7 +506,7 @@ fn headers(given: &[(HeaderName, Zeroizing<String>)]) -> Result<HeaderMap, Error
     let mut headers = HeaderMap::new();
     headers.insert(ACCEPT, HeaderValue::from_static("application/json"));
     for (name, value) in given {
-        let mut value = HeaderValue::from_str(value).map_err(|_| Error::Header)?;
+        let mut value = HeaderValue::from_bytes(value.as_bytes()).map_err(|_| Error::Header)?;
         value.set_sensitive(true);
         headers.insert(name, value);
     }
@@ -584,7 +584,7 @@ fn for_all_requests(proxy: &Proxy) -> Result<reqwest::Proxy, Error> {
     let Some(authorization) = &proxy.authorization else {
         return Ok(all);
     };
-    let mut value = HeaderValue::from_str(authorization).map_err(|_| Error::Header)?;
+    let mut value = HeaderValue::from_bytes(authorization.as_bytes()).map_err(|_| Error::Header)?;
     value.set_sensitive(true);
     Ok(all.custom_http_auth(value))
 }

@@ -160,7 +160,7 @@ fn certificate(source: &Certificate, origin: &Pair) -> Result<Arc<ServerConfig>,
     let names = ["", ".cluster.local"].map(|suffix| format!("{name}.{namespace}.svc{suffix}"));
     let mut params = parameters("Holdfast webhook", names.to_vec(), CERTIFICATE_DAYS)?;
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let pair = Pair {
         certificate: params.signed_by(&key, &issuer)?.pem(),
         key: Zeroizing::new(key.serialize_pem()),
@@ -224,7 +224,10 @@ async fn authority(api: &ApiServer, namespace: &str, name: &str) -> Result<Pair,
         let mut params = parameters("Holdfast webhook authority", Vec::new(), AUTHORITY_DAYS)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate()?)?;
+        let issuer = CertifiedIssuer::self_signed(
+            params,
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+        )?;
         let encoded = |text: &str| STANDARD.encode(text);
         secret["data"] = json!({
             "ca.pem": encoded(&issuer.pem()), "ca.key": encoded(&issuer.key().serialize_pem()),

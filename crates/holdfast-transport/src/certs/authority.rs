@@ -101,7 +101,8 @@ impl ClusterAuthority {
     pub fn generate_at(cluster_name: &str, now: Date) -> Result<Self, AuthorityError> {
         let now = OffsetDateTime::UNIX_EPOCH + std::time::Duration::from_millis(now.unix_ms());
         let cluster: ClusterName = cluster_name.parse()?;
-        let key = KeyPair::generate().map_err(AuthorityError::Issue)?;
+        let key =
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(AuthorityError::Issue)?;
         let params = authority_params(&cluster, &key, now);
         let cert_pem = params
             .self_signed(&key)
@@ -302,7 +303,8 @@ impl ClusterAuthority {
 
     /// Issues a certificate with a new key.
     fn issue(&self, params: &CertificateParams) -> Result<IssuedCertificate, AuthorityError> {
-        let key = KeyPair::generate().map_err(AuthorityError::Issue)?;
+        let key =
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(AuthorityError::Issue)?;
         let certificate = params
             .signed_by(&key, &self.issuer)
             .map_err(AuthorityError::Issue)?;
@@ -378,9 +380,16 @@ mod tests {
         ClusterAuthority::generate("prod").unwrap()
     }
 
+    /// The default of the library has changed before, and P-384 makes each handshake slower.
+    #[test]
+    fn keys_are_p256() {
+        let key = KeyPair::from_pem(&generate().key_pem()).unwrap();
+        assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
+    }
+
     /// An authority as earlier releases created it.
     fn without_subordinates() -> ClusterAuthority {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let cluster: ClusterName = "prod".parse().unwrap();
         let mut params = authority_params(&cluster, &key, OffsetDateTime::now_utc());
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));

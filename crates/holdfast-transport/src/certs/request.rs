@@ -16,7 +16,9 @@ pub struct NodeKey(KeyPair);
 impl NodeKey {
     /// Generates a key.
     pub fn generate() -> Result<Self, AuthorityError> {
-        Ok(Self(KeyPair::generate().map_err(AuthorityError::Issue)?))
+        Ok(Self(
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(AuthorityError::Issue)?,
+        ))
     }
 
     /// Loads a key that was stored as PEM.

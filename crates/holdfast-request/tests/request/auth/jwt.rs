@@ -22,7 +22,9 @@ struct Signer(Arc<KeyPair>);
 
 impl Signer {
     fn new() -> Self {
-        Self(Arc::new(KeyPair::generate().unwrap()))
+        Self(Arc::new(
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        ))
     }
 
     fn sign(&self, claims: &Json) -> String {
