@@ -57,6 +57,12 @@ impl Members {
         self.0.push(b'}');
     }
 
+    /// Adds JSON that was printed before. It is not parsed, because the parser refuses some names that clients can send.
+    pub(crate) fn add_printed(&mut self, name: &'static str, json: &str) {
+        self.name(name);
+        self.0.extend_from_slice(json.as_bytes());
+    }
+
     /// The length of the text so far.
     pub(crate) const fn bytes(&self) -> usize {
         self.0.len()

@@ -14,7 +14,6 @@ use holdfast_contract::{
 use holdfast_types::rfc3339;
 use holdfast_types::{CanonPath, Date};
 use serde::Deserialize;
-use serde_json::value::RawValue;
 use serde_json::{Map, Value as Json, json};
 use std::borrow::Cow;
 
@@ -294,8 +293,7 @@ fn ecs(text: &str) -> String {
     if let Some(message) = &record.error {
         shown.add("error", &json!({ "message": message }));
     }
-    let whole: &RawValue = serde_json::from_str(text).expect("the record was just printed");
-    shown.add("holdfast", whole);
+    shown.add_printed("holdfast", text);
     shown.into_text()
 }
 
@@ -481,6 +479,12 @@ fn add_headers(request: &mut Members, subject: &Subject<'_>, hasher: &Hasher) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn elastic_schema_takes_names_that_the_parser_reserves() {
+        let record = r#"{"time":"t","type":"request","request":{"operation":"update","data":{"$serde_json::private::RawValue":"a"}}}"#;
+        assert!(ecs(record).contains(record));
+    }
 
     #[test]
     fn elastic_schema_names_outcome_and_caller() {

@@ -401,6 +401,10 @@ fn form_object(text: &[u8]) -> Result<Map<String, Json>, Refusal> {
                 "the body has more than {JSON_NODES_MAX} values"
             )));
         }
+        if name.starts_with(json_limits::RESERVED) {
+            let text = "the body has a member whose name is reserved";
+            return Err(Refusal::Invalid(text.to_owned()));
+        }
         if object
             .insert(name.into_owned(), Json::from(value))
             .is_some()

@@ -173,6 +173,7 @@ fn forms_are_read_only_if_declared() {
         "\"canary\"",
         "\u{feff}{\"a\": \"b=c\"}",
         "a=1&canary",
+        "%24serde_json::private::RawValue=1",
     ] {
         assert!(object(broken, "application/x-www-form-urlencoded").is_err());
     }

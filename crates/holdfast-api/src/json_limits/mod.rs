@@ -32,7 +32,7 @@ pub(crate) struct JsonLimits {
 }
 
 /// Prefix of member names that `serde_json` reserves: it reads an object with one of them as a number or raw text.
-const RESERVED: &str = "$serde_json::private::";
+pub(crate) const RESERVED: &str = "$serde_json::private::";
 
 enum Level<'a> {
     Array,
