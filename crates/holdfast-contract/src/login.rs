@@ -423,8 +423,8 @@ pub fn check_networks(field: &str, cidrs: &[String]) -> Result<(), Refusal> {
 /// Whether each inner network is part of an outer one. An empty outer list contains every network.
 #[must_use]
 pub fn contains_networks(outer: &[String], inner: &[String]) -> bool {
-    let outer: Vec<IpNet> = outer.iter().filter_map(|text| network(text)).collect();
-    let inside = |inner: IpNet| outer.iter().any(|outer| outer.contains(&inner));
+    let networks: Vec<IpNet> = outer.iter().filter_map(|text| network(text)).collect();
+    let inside = |inner: IpNet| networks.iter().any(|outer| outer.contains(&inner));
     outer.is_empty() || inner.iter().all(|text| network(text).is_some_and(inside))
 }
 
@@ -441,7 +441,10 @@ pub fn shown_networks(cidrs: &[String]) -> Vec<String> {
 
 fn network(text: &str) -> Option<IpNet> {
     let single = || text.parse::<IpAddr>().ok().map(IpNet::from);
-    text.parse().ok().or_else(single)
+    let block = text
+        .parse()
+        .or_else(|_| holdfast_types::normal_cidr(text).parse());
+    block.ok().or_else(single)
 }
 
 #[cfg(test)]
@@ -455,6 +458,17 @@ mod tests {
         let fields = Fields::new(values, Map::new());
         let result = settings.update(&fields);
         result.map(|()| settings).map_err(|why| why.to_string())
+    }
+
+    #[test]
+    fn stored_network_with_leading_zeros_keeps_its_meaning() {
+        let list = |text: &str| [text.to_owned()];
+        assert!(admits(&list("10.010.0.0/16"), "10.10.0.1".parse().ok()));
+        assert!(!contains_networks(
+            &list("10.010.0.0/16"),
+            &list("10.8.0.1")
+        ));
+        assert!(!contains_networks(&list("unreadable"), &list("10.8.0.1")));
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! was valid.
 
 mod canon_path;
+mod cidr;
 mod date;
 mod duration;
 mod ids;
@@ -12,6 +13,7 @@ mod record;
 mod timestamp;
 
 pub use canon_path::{CanonPath, PathError};
+pub use cidr::normal_cidr;
 pub use date::Date;
 pub use duration::{DurationError, format_go_duration, parse_duration};
 pub use ids::{

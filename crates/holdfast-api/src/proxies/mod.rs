@@ -42,7 +42,11 @@ impl TrustedProxies {
     /// If an address is not a CIDR block.
     pub fn of(settings: &ClusterSettings) -> Result<Self, String> {
         let networks = |list: &[String]| -> Result<Vec<_>, String> {
-            let parse = |text: &String| text.parse::<IpNet>().map_err(|why| why.to_string());
+            let parse = |text: &String| {
+                holdfast_types::normal_cidr(text)
+                    .parse::<IpNet>()
+                    .map_err(|why| why.to_string())
+            };
             list.iter().map(parse).collect()
         };
         let hop_skips = settings.x_forwarded_for_hop_skips.unwrap_or(0);

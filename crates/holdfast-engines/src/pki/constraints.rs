@@ -151,7 +151,7 @@ fn dns_name(text: &str) -> Option<GeneralName> {
 }
 
 fn ip_range(text: &str) -> Option<GeneralName> {
-    let address_and_mask = match text.parse().ok()? {
+    let address_and_mask = match holdfast_types::normal_cidr(text).parse().ok()? {
         IpNet::V4(range) => [range.network().octets(), range.netmask().octets()].concat(),
         IpNet::V6(range) => [range.network().octets(), range.netmask().octets()].concat(),
     };
