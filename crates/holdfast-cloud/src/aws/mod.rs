@@ -1,10 +1,12 @@
 //! AWS: the credential chain, the host names of regions, and request signatures.
 
+mod profile_files;
 pub mod region;
 pub mod signature;
 mod sources;
 
-use crate::io::{self, Files};
+use self::profile_files::ProfileFiles;
+use crate::io;
 use crate::{Cache, Call, Client, Error, Expiring, PAUSE};
 use bytes::Bytes;
 use http::{Method, Request, Response};
@@ -46,10 +48,10 @@ impl Chain {
         let home_dir = envs.get(holdfast_os::HOME).map(PathBuf::from);
         let context = Context::new()
             .with_env(StaticEnv { home_dir, envs })
-            .with_file_read(Files)
             .with_http_send(Http(io::usual_client));
+        let files = ProfileFiles::of(&context);
         Self {
-            context,
+            context: context.with_file_read(files),
             keys: Cache::new(PAUSE),
             logged: Once::new(),
         }

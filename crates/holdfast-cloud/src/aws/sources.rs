@@ -1,6 +1,7 @@
 //! Chooses the source of credentials, and asks it.
 
 use super::Key;
+use super::profile_files::PROFILE_FILES;
 use crate::{Error, Expiring, io};
 use reqsign_aws_core::{
     AssumeRoleWithWebIdentityCredentialProvider, Credential, ECSCredentialProvider,
@@ -72,8 +73,9 @@ async fn web_identity(context: &Context) -> Provided {
 
 /// The keys of the selected profile; `None` if it says nothing about credentials.
 async fn profile(context: &Context) -> Result<Option<Credential>, Error> {
-    check_readable(context, "AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials")?;
-    check_readable(context, "AWS_CONFIG_FILE", "~/.aws/config")?;
+    for (variable, usual) in PROFILE_FILES {
+        check_readable(context, variable, usual)?;
+    }
     let files = SharedConfig::new();
     let profile = files.load(context).await;
     let profile = profile.map_err(|why| failed(FILES, why))?;
