@@ -135,7 +135,8 @@ impl Schedule {
             Ok(cron) if cron.is_possible() => {
                 "now has the meaning that it has in Vault, which gives other times than before the upgrade"
             }
-            _ => "names no date that exists, so the secret is rotated once a year",
+            Err(_) => "is malformed, so the secret is rotated once a year",
+            Ok(_) => "names no date that exists, so the secret is rotated once a year",
         };
         Some(format!("{:?} {what}", self.cron))
     }
