@@ -72,7 +72,7 @@ async fn unusual_access_is_found_and_marked_as_expected() {
         .lines()
         .filter(|line| line.starts_with("holdfast_unusual_access_total"))
         .collect();
-    assert_eq!(counted, ["holdfast_unusual_access_total{} 1"]);
+    assert_eq!(counted, ["holdfast_unusual_access_total 1"]);
 
     holdfast(&cluster, 1, &["unusual", "expect", id]);
     assert_eq!(holdfast(&cluster, 3, &["unusual"]), "No unusual access.\n");
