@@ -24,11 +24,11 @@ const EXPECTED: &str = include_str!("../../benches/instructions.txt");
 /// A count that is higher by more than this is an error. Processors differ by up to 4 %.
 const PERCENT_MAX: u64 = 5;
 
-const HTTP: &str = "holdfast_api::http_front::HttpFront::serve::{{closure}}";
+const HTTP: &str = "<holdfast_api::http_front::HttpFront>::serve::{closure#0}";
 /// Runs within `HTTP`.
-const REQUEST: &str = "holdfast_request::core::Core>::handle_traced::{{closure}}";
-const APPLY: &str = "holdfast_store::state::store::StateStore::apply";
-const LOG: &str = "holdfast_store::log::committer::Committer::write";
+const REQUEST: &str = "<holdfast_request::core::Core>::handle_traced::{closure#0}";
+const APPLY: &str = "<holdfast_store::state::store::StateStore>::apply";
+const LOG: &str = "<holdfast_store::log::committer::Committer>::write";
 /// Runs within `REQUEST`, but once per interval, so more often if the requests are slow.
 const QUOTA_REFRESH: &str = "holdfast_request::features::quotas::read_quotas";
 /// Valgrind also counts its calls from background work, but not the instructions of those. So they measure allocations.

@@ -432,7 +432,7 @@ async fn prove_recovery_keys(root: &Http, bob: &Phone, others: [&Phone; 2]) {
     for (phone, missing) in others.into_iter().zip([2, 1]) {
         let metrics = root.get("sys/metrics?format=prometheus").await.text;
         assert!(
-            metrics.contains(&format!("recovery_missing{{}} {missing}")),
+            metrics.contains(&format!("recovery_missing {missing}")),
             "{metrics}"
         );
         bob.browser
