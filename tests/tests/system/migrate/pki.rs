@@ -320,7 +320,7 @@ pki/config/acme {"enabled":true}
 "#;
     fill(&both, lines).await;
     let eab = both.write("pki/acme/new-eab", json!({})).await;
-    let key = KeyPair::generate().expect("a key");
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
     let body = json!({ "termsOfServiceAgreed": true, "contact": ["mailto:a@example.com"] });
     let created = acme(&both.old, &key, None, "new-account", body)
         .await
